@@ -1,16 +1,10 @@
-//! Compiles Lua, finds the commit for `--version`, and keeps static programs small.
+//! Finds the commit for `--version`, and keeps static programs small.
 
 use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
 
 fn main() {
-    #[cfg(feature = "server")]
-    if env::args().nth(1).as_deref() == Some(lua::CHILD_ARGUMENT) {
-        return lua::compile();
-    } else {
-        lua::compile_in_child();
-    }
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-env-changed={COMMIT}");
     if let Some(commit) = commit() {
@@ -22,31 +16,6 @@ fn main() {
     if is_static && !is_counting && variable("PROFILE") == "release" && variable("DEBUG") == "false"
     {
         discard_unwind_tables();
-    }
-}
-
-/// `lua-src` takes flags for the C compiler only from the environment, which a process cannot change
-/// without unsafe code. So this script starts itself again, with our flags after those of the user.
-#[cfg(feature = "server")]
-mod lua {
-    use super::{Command, env, variable};
-
-    pub const CHILD_ARGUMENT: &str = "compile-lua";
-    /// Lua lets an `int` overflow for indexes such as -2^31, which only `-fwrapv` defines. The path is
-    /// relative, because a blank in it would split the flag.
-    const FLAGS: &str = "-fwrapv -Isrc/script -DLUA_USER_H=<raftkv_lua.h>";
-
-    pub fn compile_in_child() {
-        println!("cargo::rerun-if-changed=src/script/raftkv_lua.h");
-        println!("cargo::rerun-if-env-changed=CC");
-        println!("cargo::rerun-if-env-changed=CFLAGS");
-        let mut child = Command::new(env::current_exe().expect("this script has a path"));
-        child.arg(CHILD_ARGUMENT).env("CFLAGS", format!("{} {FLAGS}", variable("CFLAGS")));
-        assert!(child.status().expect("this script can run").success(), "Lua does not compile");
-    }
-
-    pub fn compile() {
-        lua_src::Build::new().build(lua_src::Lua51).print_cargo_metadata();
     }
 }
 

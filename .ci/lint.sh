@@ -5,7 +5,7 @@
 source .ci/tools.sh
 
 # These tests of `cargo test` only read the sources, so they need not wait for the library to compile.
-step "lengths of lines and functions, and layering"
+step "lengths of lines and functions"
 mkdir -p target
 CARGO_MANIFEST_DIR=$PWD rustc --edition 2024 --test tests/repo/tidy.rs -o target/tidy
 target/tidy --quiet
@@ -17,9 +17,8 @@ need_conda actionlint actionlint=1.7.12
 PATH=$PATH:$TOOLS/actionlint/bin
 
 step "cargo fmt"
-for manifest in Cargo.toml bench/Cargo.toml; do
-    cargo fmt --manifest-path "$manifest" --check
-done
+cargo fmt --check
+cargo fmt --manifest-path bench/Cargo.toml --check
 
 step "shellcheck"
 mapfile -t scripts < <(git ls-files .ci/run '*.sh')
@@ -40,13 +39,16 @@ actionlint
 
 step "cargo clippy"
 cargo clippy --all-targets --test e2e -- -D warnings
-cargo clippy --lib --no-default-features -- -D warnings
 # With the profile of Cargo.toml, the benchmark reuses its dependencies.
 CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_PROFILE_DEV_LTO=off CARGO_PROFILE_DEV_DEBUG=false \
     cargo clippy --examples --manifest-path bench/Cargo.toml --target-dir target -- -D warnings
 
-step "cargo doc"
-RUSTDOCFLAGS="-D warnings" cargo doc --no-deps
+step "the client library alone"
+client=(--package raftkv --package raftkv-client --no-default-features)
+cargo clippy "${client[@]}" --lib -- -D warnings
+RUSTDOCFLAGS="-D warnings" cargo doc "${client[@]}" --no-deps
+needed=$(cargo tree "${client[@]}" --edges normal --prefix none)
+if grep -E '^raftkv-(wal|search|node) ' <<<"$needed"; then fail "The client library does not need these."; fi
 
 # The advisories change without a commit, so .ci/advisories.sh checks them every night.
 step "cargo deny"

@@ -14,6 +14,8 @@ FROM ${RUST} AS build
 WORKDIR /raftkv
 COPY Cargo.toml Cargo.lock build.rs ./
 COPY src src
+# Cargo reads the manifest of every member of the workspace.
+COPY tests/sim/Cargo.toml tests/sim/
 # For --version, because the context has no repository: --build-arg REVISION=$(git rev-parse --short=12
 # HEAD)
 ARG REVISION

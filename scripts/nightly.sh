@@ -36,7 +36,7 @@ search_seeds() {
     SIM_SECONDS=$DURATION_SECONDS SIM_THREADS=$(nproc) \
         tests --profile sim --test sim -- --exact clusters_keep_every_promise_under_every_fault
     SIM_SECONDS=$DURATION_SECONDS SIM_THREADS=$(nproc) tests --profile sim --test sim -- servers_behave
-    cargo test --lib --test core
+    cargo test --lib --test core --test raft --test wal
 }
 
 # Every order of events in worlds that are too large for each change.

@@ -1,9 +1,9 @@
 //! The text of `--version`, for both programs.
 
-use crate::kv::STATE_VERSION;
-use crate::protocol::binary::hello::{VERSION_MAX, VERSION_MIN};
-use crate::protocol::redis::REDIS_VERSION;
-use crate::wal::{LOG_VERSION, SNAPSHOT_VERSION};
+use raftkv_kv::STATE_VERSION;
+use raftkv_protocol::binary::hello::{VERSION_MAX, VERSION_MIN};
+use raftkv_protocol::redis::REDIS_VERSION;
+use raftkv_wal::{LOG_VERSION, SNAPSHOT_VERSION};
 
 /// The commit of a release build. `build.rs` finds it.
 const COMMIT: Option<&str> = option_env!("RAFTKV_COMMIT");

@@ -7,7 +7,7 @@ use crate::servers::{Cluster, Kind, metrics};
 use crate::turns::Turns;
 use crate::wire::{Etcd, Received, Wire};
 use crate::{Options, data};
-use raftkv::util::protobuf::{put_bytes, put_number};
+use raftkv_util::protobuf::{put_bytes, put_number};
 use std::io::{Read, Write};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,9 +1,9 @@
-//! The product's load generator ([`raftkv::workload`]), with marks at the ends of what is measured.
+//! The product's load generator ([`raftkv_workload`]), with marks at the ends of what is measured.
 
-pub use raftkv::workload::{Measured, Timed, Work, fill};
+pub use raftkv_workload::{Measured, Timed, Work, fill};
 
 use crate::wire::Wire;
-use raftkv::workload::{self, Watcher};
+use raftkv_workload::{self as workload, Watcher};
 use std::net::SocketAddr;
 use std::time::Duration;
 

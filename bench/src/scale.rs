@@ -6,7 +6,7 @@ use crate::memory::settled_mib;
 use crate::report::figure;
 use crate::servers::{Cluster, Kind, Setup};
 use crate::{Options, data, redis, rejoin};
-use raftkv::workload::{Recent, Watcher};
+use raftkv_workload::{Recent, Watcher};
 use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
@@ -124,7 +124,7 @@ fn writes_during_snapshot(cluster: &Cluster, work: &Work) -> Result<[f64; 3], St
             cluster.take_snapshot().map(|()| (begun, begun.elapsed()))
         });
         let wire = || Kind::Raftkv.wire();
-        let measured = raftkv::workload::drive(&[leader], &wire, work, &mut Until(&snapshot));
+        let measured = raftkv_workload::drive(&[leader], &wire, work, &mut Until(&snapshot));
         (measured, snapshot.join().expect("it does not panic"))
     });
     let (measured, (begun, took)) = (measured?, snapshot?);

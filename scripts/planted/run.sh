@@ -4,7 +4,7 @@
 #
 #   Bug:        what it breaks
 #   Rule:       which rule says so
-#   Test:       BINARY NAME of a test that finds it; lib: one beside the sources (no such line: only the simulator)
+#   Test:       BINARY NAME of a test that finds it; src/CRATE: a unit test (no such line: only the simulator)
 #   Simulator:  yes, or "no: REASON" if it cannot or need not find it
 #
 # scripts/planted/run.sh [BUG...]     all of them if none is named
@@ -88,11 +88,17 @@ passes() {
     timeout --kill-after=10 "$TIME_MAX" "$@" >"$log" 2>&1
 }
 
-# The option of cargo for a test binary. "lib" has the tests beside the sources.
-target() { if [[ $1 == lib ]]; then printf -- '--lib\n'; else printf -- '--test=%s\n' "$1"; fi; }
+# choose BINARY: sets TARGET to its options of cargo. With its crate alone, a bug costs no build of the others.
+choose() {
+    case $1 in
+        src/*) TARGET=("--package=raftkv-${1#src/}" --lib) ;;
+        raft | wal | sim) TARGET=("--package=raftkv-$1" "--test=$1") ;;
+        *) TARGET=("--test=$1") ;;
+    esac
+}
 
-run_test() { # LOG BINARY NAME
-    passes "$1" cargo test --quiet "$(target "$2")" -- --exact "$3"
+run_test() { # LOG NAME
+    passes "$1" cargo test --quiet "${TARGET[@]}" -- --exact "$2"
 }
 
 run_simulator() { # LOG
@@ -109,10 +115,11 @@ check_without_bugs() {
         printf '%s %s\n' "$binary" "$name"
     done | sort -u >"$LOG/tests"
     while read -r binary name; do
-        compile "$LOG/build" "$(target "$binary")" || die "$binary does not compile, see $LOG/build"
-        known=$(cargo test --quiet "$(target "$binary")" -- --list 2>/dev/null)
+        choose "$binary"
+        compile "$LOG/build" "${TARGET[@]}" || die "$binary does not compile, see $LOG/build"
+        known=$(cargo test --quiet "${TARGET[@]}" -- --list 2>/dev/null)
         [[ $'\n'$known == *$'\n'"$name: test"* ]] || die "$binary has no test $name"
-        run_test "$LOG/clean" "$binary" "$name" </dev/null || die "$name fails without a bug, see $LOG/clean"
+        run_test "$LOG/clean" "$name" </dev/null || die "$name fails without a bug, see $LOG/clean"
     done <"$LOG/tests"
     has_simulator || return 0
     compile "$LOG/build" --release --test sim || die "the simulator does not compile, see $LOG/build"
@@ -122,9 +129,10 @@ check_without_bugs() {
 # look_with_test BUG BINARY NAME: prints the result.
 look_with_test() {
     local bug=$1 binary=$2 name=$3
-    if ! compile "$LOG/$bug.build" "$(target "$binary")"; then
+    choose "$binary"
+    if ! compile "$LOG/$bug.build" "${TARGET[@]}"; then
         printf 'DOES NOT COMPILE'
-    elif run_test "$LOG/$bug.test" "$binary" "$name"; then
+    elif run_test "$LOG/$bug.test" "$name"; then
         printf 'NOT FOUND'
     else
         printf '%s' "${name##*::}"

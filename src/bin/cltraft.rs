@@ -1,7 +1,7 @@
-//! `cltraft`: see [`raftkv::cltraft`].
+//! `cltraft`: see [`raftkv_cltraft`].
 
 #![forbid(unsafe_code)]
 
 fn main() -> std::process::ExitCode {
-    raftkv::cltraft::main()
+    raftkv_cltraft::main(&raftkv::version::of("cltraft"))
 }

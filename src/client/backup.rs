@@ -1,8 +1,8 @@
 //! Fetches the whole state, piece by piece, from a server that has a snapshot of it.
 
 use super::{Client, ClientError, ErrorCause};
-use crate::kv::{Answer, BackupPart, BackupRequest, Request};
-use crate::raft::{Index, Term};
+use raftkv_kv::{Answer, BackupPart, BackupRequest, Request};
+use raftkv_raft::{Index, Term};
 use std::time::Duration;
 
 /// The pause between two questions whether the snapshot is ready.
@@ -68,30 +68,30 @@ impl Client {
 }
 
 /// The leader's answer to a request for its log.
-#[cfg(feature = "server")]
-pub(crate) struct LogPiece {
+pub struct LogPiece {
     /// The leader's last applied entry.
     pub applied: Index,
     /// wire-protocol.md has their format.
     pub bytes: std::rc::Rc<[u8]>,
 }
 
-#[cfg(feature = "server")]
 impl Client {
     /// The cluster no longer expects an archive when this returns.
-    pub(crate) fn end_archive(&mut self) -> Result<(), ClientError> {
-        self.log_piece(0, crate::node::ARCHIVE_ENDED).map(drop)
+    #[doc(hidden)]
+    pub fn end_archive(&mut self) -> Result<(), ClientError> {
+        self.log_piece(0, raftkv_kv::ARCHIVE_ENDED).map(drop)
     }
 
     /// Committed entries from `first` on; with 0, none. `None`: the log no longer has them. An archiver
     /// has stored all writes up to `complete_ms`. Any other reader passes 0.
-    pub(crate) fn log_piece(
+    #[doc(hidden)]
+    pub fn log_piece(
         &mut self,
         first: Index,
         complete_ms: u64,
     ) -> Result<Option<LogPiece>, ClientError> {
         let step =
-            BackupRequest::Piece { index: first, term: crate::node::LOG_TERM, offset: complete_ms };
+            BackupRequest::Piece { index: first, term: raftkv_kv::LOG_TERM, offset: complete_ms };
         match self.read(Request::Backup(step))? {
             Answer::Backup { part: BackupPart::Begun, .. } => Ok(None),
             Answer::Backup { part: BackupPart::Piece(bytes), index: applied, .. } => {

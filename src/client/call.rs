@@ -5,10 +5,10 @@ use super::patience::Patience;
 use super::{
     CONNECTIONS_MAX, Client, ClientError, ErrorCause, LeaderChange, ToldLeader, parse_address,
 };
-use crate::kv::{Answer, BackupPart, Failure, FailureCode, Outcome, Refusal, Request};
-use crate::protocol::binary::client::{ReplyBody, RequestBody};
-use crate::raft::NodeId;
-use crate::util::characters::is_harmful;
+use raftkv_kv::{Answer, BackupPart, Failure, FailureCode, Outcome, Refusal, Request};
+use raftkv_protocol::binary::client::{ReplyBody, RequestBody};
+use raftkv_raft::NodeId;
+use raftkv_util::characters::is_harmful;
 use std::time::{Duration, Instant};
 
 /// Shortest and longest pause between rounds.

@@ -1,7 +1,7 @@
 //! Why a request was given up. The first distinction is the one that matters to a caller: the request
 //! was not done, or it may have been done.
 
-use crate::kv::{Cause, Refusal};
+use raftkv_kv::{Cause, Refusal};
 use std::fmt;
 use std::time::Duration;
 
@@ -138,12 +138,12 @@ impl fmt::Display for ServerReason {
 }
 
 /// Whether a server's message says that the user lacks a permission.
-pub(crate) fn is_denial(message: &str) -> bool {
+pub fn is_denial(message: &str) -> bool {
     Cause::NoPermission.is_quoted_in(message)
 }
 
 /// Whether a leader has refused because the store is full.
-pub(crate) fn is_store_full(servers: &[ServerReason]) -> bool {
+pub fn is_store_full(servers: &[ServerReason]) -> bool {
     servers.iter().any(|server| Cause::StoreFull.is_quoted_in(&server.reason))
 }
 

@@ -2,7 +2,7 @@
 
 use super::call::Attempts;
 use super::{Client, ClientError, ErrorCause};
-use crate::kv::{
+use raftkv_kv::{
     Answer, Command, EndedLeases, Found, FoundLease, LEASE_ID_MAX, LEASE_TTL_MS_MAX, LeaseChange,
     LeaseId, LeaseRequest, Outcome, Refusal, Request,
 };

@@ -8,11 +8,11 @@
 mod keeper;
 
 use super::{Client, ClientConfig, ClientError, ErrorCause, Place, StreamEvent};
-use crate::kv::{Answer, Change, Expiry, Found, READ_KEYS_MAX, ReadOp, Request};
-use crate::protocol::etcd::queue::{self, QueuePosition};
-use crate::protocol::etcd::status_of;
-use crate::raft::Index;
 use keeper::LeaseKeeper;
+use raftkv_kv::{Answer, Change, Expiry, Found, READ_KEYS_MAX, ReadOp, Request};
+use raftkv_protocol::etcd::queue::{self, QueuePosition};
+use raftkv_protocol::etcd::status_of;
+use raftkv_raft::Index;
 use std::fmt;
 use std::ops::ControlFlow;
 use std::sync::{Arc, OnceLock};
@@ -102,7 +102,7 @@ pub struct Candidate {
 }
 
 /// The first of a queue.
-pub(crate) struct LockHolder {
+pub struct LockHolder {
     pub token: Index,
     pub value: Vec<u8>,
     pub key: Vec<u8>,
@@ -199,13 +199,15 @@ impl Lock {
     }
 
     /// Whether the cluster has said that the lease has ended, or that the key is gone.
-    pub(crate) fn is_revoked(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_revoked(&self) -> bool {
         self.keeper.is_gone()()
     }
 
     /// Calls `listener` with [`Lock::safe_until`]: now, and from a background thread whenever it
     /// changes. The listener must not block, or use this lock.
-    pub(crate) fn on_change(&self, listener: impl Fn(Instant) + Send + 'static) {
+    #[doc(hidden)]
+    pub fn on_change(&self, listener: impl Fn(Instant) + Send + 'static) {
         self.keeper.on_change(Box::new(listener));
     }
 
@@ -253,10 +255,8 @@ impl Client {
     }
 
     /// Who holds this lock, and the index at which that was so.
-    pub(crate) fn holder(
-        &mut self,
-        name: &[u8],
-    ) -> Result<(Option<LockHolder>, Index), ClientError> {
+    #[doc(hidden)]
+    pub fn holder(&mut self, name: &[u8]) -> Result<(Option<LockHolder>, Index), ClientError> {
         let (response, index) = self.read_queue(queue::holder(name))?;
         let first = queue::entries(&response).next().map(|it| LockHolder {
             token: it.created,
@@ -309,16 +309,14 @@ impl Client {
     }
 
     /// Waits until a key with this prefix may have changed after `index`. The caller looks again.
-    pub(crate) fn wait_for_queue(
-        &mut self,
-        prefix: &[u8],
-        index: Index,
-    ) -> Result<(), ClientError> {
+    #[doc(hidden)]
+    pub fn wait_for_queue(&mut self, prefix: &[u8], index: Index) -> Result<(), ClientError> {
         self.follow_queue(prefix, index, |_| ControlFlow::Break(()))
     }
 
     /// The same, but the wait goes on past the changes for which `told` returns `Continue`.
-    pub(crate) fn follow_queue(
+    #[doc(hidden)]
+    pub fn follow_queue(
         &mut self,
         prefix: &[u8],
         index: Index,

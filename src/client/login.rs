@@ -2,8 +2,8 @@
 
 use super::connection::{Lost, ServerConnection};
 use super::patience::Patience;
-use crate::kv::Answer;
-use crate::protocol::binary::client::{ReplyBody, RequestBody};
+use raftkv_kv::Answer;
+use raftkv_protocol::binary::client::{ReplyBody, RequestBody};
 use std::time::Duration;
 
 /// A name and its password.
@@ -21,7 +21,7 @@ impl ServerConnection {
             Ok(ReplyBody::LoggedIn) => Ok(()),
             Ok(ReplyBody::Answer(Answer::Failed(failure))) => {
                 // A node that has just started may not know the user yet.
-                let is_refused = failure.code != crate::kv::FailureCode::Overloaded;
+                let is_refused = failure.code != raftkv_kv::FailureCode::Overloaded;
                 Err(Lost { is_refused, ..Lost::new(failure.message) })
             }
             Ok(_) => Err(Lost::new("did not answer whether the password is right")),

@@ -1,14 +1,15 @@
 //! Reads the snapshots and the log that a node still has, for `cltraft undo` and `cltraft history`.
 
 use super::{Client, ClientError};
-use crate::kv::{Answer, BackupPart, BackupRequest, Request};
-use crate::node::{PAST_LOG_TERM, PAST_TERM_FLAG};
-use crate::raft::{Index, Position};
+use raftkv_kv::{Answer, BackupPart, BackupRequest, Request};
+use raftkv_kv::{PAST_LOG_TERM, PAST_TERM_FLAG};
+use raftkv_raft::{Index, Position};
 use std::rc::Rc;
 
 impl Client {
     /// Entries from `first` on; with 0, the list of snapshots. Without a server, the leader answers.
-    pub(crate) fn past_log(
+    #[doc(hidden)]
+    pub fn past_log(
         &mut self,
         server: Option<&str>,
         first: Index,
@@ -18,7 +19,8 @@ impl Client {
     }
 
     /// It is empty at the end of the snapshot.
-    pub(crate) fn past_snapshot(
+    #[doc(hidden)]
+    pub fn past_snapshot(
         &mut self,
         server: &str,
         Position { index, term }: Position,
@@ -29,7 +31,8 @@ impl Client {
     }
 
     /// The leader that has answered last, and then the other configured servers.
-    pub(crate) fn servers_from_leader(&self) -> Vec<String> {
+    #[doc(hidden)]
+    pub fn servers_from_leader(&self) -> Vec<String> {
         let leader = self.route.leader();
         let others =
             self.config.servers.iter().map(String::as_str).filter(|it| Some(*it) != leader);

@@ -3,11 +3,11 @@
 
 use super::call::Attempts;
 use super::{Client, ClientError, ErrorCause, Written};
-use crate::kv::{
+use raftkv_kv::{
     Answer, AuthAction, AuthChange, Command, Outcome, Refusal, Request, RequestId, TimedOp,
     UserRole, UsersChange, WriteOp,
 };
-use crate::raft::Index;
+use raftkv_raft::Index;
 
 /// The most sessions opened for one write. The cluster forgets a session only after many others were
 /// opened. So a second loss in a row means that there are more clients than sessions.

@@ -5,10 +5,10 @@ use super::connection::{Dial, Lost, ServerConnection};
 use super::error::is_denial;
 use super::patience::Patience;
 use super::{Client, ClientError, ErrorCause, UserPassword};
-use crate::kv::{Answer, Request};
-use crate::node::Standing;
-use crate::protocol::binary::client::{ReplyBody, RequestBody};
-use crate::protocol::binary::hello::Welcome;
+use raftkv_kv::{Answer, Request};
+use raftkv_protocol::binary::client::{ReplyBody, RequestBody};
+use raftkv_protocol::binary::hello::Welcome;
+use raftkv_raft::Standing;
 use std::time::{Duration, Instant};
 
 /// What a server says of itself to everybody.

@@ -4,15 +4,16 @@ use super::call::{Attempts, printable};
 use super::connection::{Lost, ServerSocket};
 use super::patience::Patience;
 use super::{Client, ClientError, ErrorCause};
-use crate::kv::{Answer, AuthChange, Command, Outcome, Refusal, Request, UsersChange};
-use crate::protocol::redis::resp::{put_array, put_bulk};
-use crate::raft::Index;
+use raftkv_kv::{Answer, AuthChange, Command, Outcome, Refusal, Request, UsersChange};
+use raftkv_raft::Index;
+use raftkv_util::resp::{put_array, put_bulk};
 use std::time::Duration;
 
 impl Client {
     /// Makes one attempt that may have an effect, because a second one would be refused if the first had
     /// succeeded.
-    pub(crate) fn change_user(&mut self, change: AuthChange<'_>) -> Result<Index, ClientError> {
+    #[doc(hidden)]
+    pub fn change_user(&mut self, change: AuthChange<'_>) -> Result<Index, ClientError> {
         let command = Command::Users(UsersChange::Auth(change)).to_bytes();
         let mut call = Attempts::once(self.config.total_timeout);
         match self.ask(Request::Write { command: command.into() }, &mut call)? {
@@ -25,7 +26,8 @@ impl Client {
     }
 
     /// The lines of `ACL LIST`. The binary protocol has no such request, so this one speaks RESP.
-    pub(crate) fn list_users(&mut self) -> Result<Vec<String>, ClientError> {
+    #[doc(hidden)]
+    pub fn list_users(&mut self) -> Result<Vec<String>, ClientError> {
         // The leader has applied every acknowledged change. A read finds it. A user who may not read
         // gets the list of any server.
         let servers = match self.digest() {

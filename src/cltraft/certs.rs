@@ -3,7 +3,7 @@
 use super::command_line::tls::CertsPlan;
 use super::commands::CliError;
 use super::{Exit, complain};
-use crate::net::tls::{IssuedCertificate, tidy_pem};
+use raftkv_net::tls::{IssuedCertificate, tidy_pem};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,

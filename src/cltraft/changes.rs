@@ -3,10 +3,10 @@
 use super::data::Data;
 use super::signals::Signals;
 use super::{Exit, complain, output_failed};
-use crate::client::{Client, Place, StreamEvent};
-use crate::kv::Change;
-use crate::raft::Index;
-use crate::util::characters::{Escape, escaped};
+use raftkv_client::{Client, Place, StreamEvent};
+use raftkv_kv::Change;
+use raftkv_raft::Index;
+use raftkv_util::characters::{Escape, escaped};
 use std::io::{self, Write};
 use std::ops::ControlFlow;
 use std::sync::Arc;

@@ -2,13 +2,15 @@
 
 use super::status::{self, Survey};
 use super::{Exit, colour, complain, locks, members, scan, streams, why};
-use crate::client::{self, Client, ClientError, Digest, Lifetime, MemberChanged, Written};
-use crate::cltraft::command_line::args::{Options, Output};
-use crate::cltraft::command_line::commands::{CliCommand, Input, MemberCommand};
-use crate::cltraft::command_line::plans::Scan;
-use crate::kv::{Expiry, MemberRequest, Outcome, Stay};
-use crate::protocol::binary::frame::SKIP_BYTES_MAX;
-use crate::util::json::Object;
+use crate::command_line::args::{Options, Output};
+use crate::command_line::commands::{CliCommand, Input, MemberCommand};
+use crate::command_line::plans::Scan;
+use raftkv_client::{
+    self as client, Client, ClientError, Digest, Lifetime, MemberChanged, Written,
+};
+use raftkv_kv::{Expiry, MemberRequest, Outcome, Stay};
+use raftkv_protocol::binary::frame::SKIP_BYTES_MAX;
+use raftkv_util::json::Object;
 use std::io::{self, ErrorKind, Read, Write};
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //! necessary. A signal ends the wait with an error.
 
 use super::signals::Signals;
-use crate::logging::Stream;
+use raftkv_logging::Stream;
 use std::io::{self, ErrorKind, Write};
 use std::time::Duration;
 

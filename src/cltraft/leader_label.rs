@@ -8,10 +8,10 @@
 //! Service stays right while TLS or users are turned on, whatever settings this pod was started with.
 
 use super::{complain, members};
-use crate::client::{Client, parse_address};
-use crate::config::split_name;
-use crate::kubernetes::{Api, leader_according_to};
-use crate::util::json::Json;
+use raftkv_client::{Client, parse_address};
+use raftkv_config::split_name;
+use raftkv_kubernetes::{Api, leader_according_to};
+use raftkv_util::json::Json;
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,7 @@
 //! The members of the cluster in a server's status, and the table of `cltraft member list`.
 
 use super::table::{MISSING, aligned, cell, line};
-use crate::util::json::Object;
+use raftkv_util::json::Object;
 
 const MEMBER: &str = "member_";
 const APPLICANT: &str = "applicant_";

@@ -3,10 +3,10 @@
 
 use super::command_line::backups::FileName;
 use super::command_line::users::NewPassword;
-use crate::kv::hex;
-use crate::protocol::acl::PASSWORD_CHARS_MIN;
-use crate::util::text_file::{plain_string, secret_lines};
-use crate::util::watched_files::read_file;
+use raftkv_host::text_file::{plain_string, secret_lines};
+use raftkv_host::watched_files::read_file;
+use raftkv_kv::hex;
+use raftkv_protocol::acl::PASSWORD_CHARS_MIN;
 use ring::rand::{SecureRandom, SystemRandom};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::io::{self, BufRead, IsTerminal, Read, Write};

@@ -1,6 +1,6 @@
 //! Progress on standard error: one line that is always replaced, and only on a terminal.
 
-use crate::logging;
+use raftkv_logging as logging;
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn both_numbers_of_a_logged_line_have_their_unit() {
-        let bytes = crate::cltraft::command_line::units::format_bytes;
+        let bytes = crate::command_line::units::format_bytes;
         assert_eq!(logged(3 << 19, 3 << 29, bytes), "1.5 MiB of 1.5 GiB");
     }
 

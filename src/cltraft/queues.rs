@@ -3,9 +3,9 @@
 use super::Exit;
 use super::command_line::commands::{Queues, QueuesCommand};
 use super::commands::{CliError, To, nothing_done};
-use crate::client::Client;
-use crate::kv::QueuesChange;
-use crate::util::json::Object;
+use raftkv_client::Client;
+use raftkv_kv::QueuesChange;
+use raftkv_util::json::Object;
 
 /// `protected` is `RULE:PATTERN`, as the status has it.
 fn in_words(protected: &str) -> String {

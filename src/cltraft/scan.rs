@@ -5,12 +5,12 @@
 //! deleted during the scan may be shown or not.
 
 use super::commands::CliError;
-use crate::client::Client;
-use crate::cltraft::command_line::args::Output;
-use crate::cltraft::command_line::plans::Scan;
-use crate::kv::Range;
-use crate::util::characters::{Escape, escaped};
-use crate::util::json::Object;
+use crate::command_line::args::Output;
+use crate::command_line::plans::Scan;
+use raftkv_client::Client;
+use raftkv_kv::Range;
+use raftkv_util::characters::{Escape, escaped};
+use raftkv_util::json::Object;
 use std::io::Write;
 use std::rc::Rc;
 

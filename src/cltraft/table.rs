@@ -1,6 +1,6 @@
 //! Text in columns. It may include text from servers.
 
-use crate::util::characters::is_harmful;
+use raftkv_util::characters::is_harmful;
 use std::fmt::Write;
 
 /// Shown if a server did not say something.

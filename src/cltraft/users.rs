@@ -4,12 +4,12 @@ use super::command_line::users::{NewPassword, UserCommand};
 use super::commands::{CliError, To, no};
 use super::table::{aligned, cell, line};
 use super::{Exit, complain, password};
-use crate::client::{Client, ErrorCause};
-use crate::kv::{AuthAction, AuthChange, DEFAULT_USER, Refusal, UserError, hex, rule_words};
-use crate::logging::clean;
-use crate::protocol::acl::hash_password;
-use crate::protocol::redis::user_error;
-use crate::util::json::Object;
+use raftkv_client::{Client, ErrorCause};
+use raftkv_kv::{AuthAction, AuthChange, DEFAULT_USER, Refusal, UserError, hex, rule_words};
+use raftkv_logging::clean;
+use raftkv_protocol::acl::hash_password;
+use raftkv_protocol::redis::user_error;
+use raftkv_util::json::Object;
 
 pub fn run(client: &mut Client, command: &UserCommand, to: &mut To<'_>) -> Result<Exit, CliError> {
     let change = match command {

@@ -2,7 +2,7 @@
 
 use super::status::{ServerReport, login_advice, without_status};
 use super::table::line;
-use crate::util::json::Object;
+use raftkv_util::json::Object;
 
 /// The field that says how many problems there are. The problems follow, the most important first.
 const HEALTH: &str = "health";

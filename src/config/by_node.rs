@@ -4,10 +4,10 @@ use super::parse::parse_switch;
 
 /// A value without a name is that of all nodes that are not named.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct ByNode<T>(Vec<(String, T)>);
+pub struct ByNode<T>(Vec<(String, T)>);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum LeaseReads {
+pub enum LeaseReads {
     #[default]
     Off,
     On,

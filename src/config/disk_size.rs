@@ -7,7 +7,7 @@
 //! The whole size counts, and not what is free, so that a node has the same sizes at each start.
 
 use super::Config;
-use crate::kv::EvictionPolicy;
+use raftkv_kv::EvictionPolicy;
 use std::path::Path;
 
 const MIB: u64 = 1024 * 1024;
@@ -30,7 +30,7 @@ fn disk_bytes(directory: &Path) -> Option<u64> {
 }
 
 /// The default of `--segment-bytes` for this directory.
-pub(crate) fn segment_bytes_in(directory: &Path) -> u64 {
+pub fn segment_bytes_in(directory: &Path) -> u64 {
     let disk_bytes = disk_bytes(directory).unwrap_or(u64::MAX).max(DISK_BYTES_MIN);
     SEGMENT_BYTES_MAX.min(1 << (disk_bytes / SEGMENT_PART).ilog2())
 }

@@ -4,9 +4,9 @@
 use super::flags::Raw;
 use super::typed::{self, Directive};
 use super::{node_flags, split_name};
-use crate::kv::glob;
-use crate::protocol::redis::resp::split_line;
-use crate::util::text_file::plain_text;
+use raftkv_host::text_file::plain_text;
+use raftkv_kv::glob;
+use raftkv_protocol::redis::resp::split_line;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Read};

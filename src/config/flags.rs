@@ -5,10 +5,10 @@ use super::by_node::{ByNode, LeaseReads, parse_lease_reads, parse_priority};
 use super::parse::*;
 use super::ports::parse_optional_port;
 use super::redis::RedisValues;
-use crate::kv::Protected;
-use crate::kv::{Evictable, EvictionPolicy};
-use crate::net::tls::TlsMode;
-use crate::protocol::redis::Notifications;
+use raftkv_kv::Protected;
+use raftkv_kv::{Evictable, EvictionPolicy};
+use raftkv_net::tls::TlsMode;
+use raftkv_protocol::redis::Notifications;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -53,8 +53,8 @@ pub struct Raw {
     pub log_level: Option<log::LevelFilter>,
     pub heartbeat: Duration,
     pub election: Duration,
-    pub(crate) lease_reads: ByNode<LeaseReads>,
-    pub(crate) leader_priority: ByNode<u8>,
+    pub lease_reads: ByNode<LeaseReads>,
+    pub leader_priority: ByNode<u8>,
     pub request_timeout: Duration,
     pub script_timeout: Duration,
     pub stop_delay: Duration,
@@ -65,8 +65,8 @@ pub struct Raw {
     pub key_bytes_max: u32,
     pub value_bytes_max: u32,
     pub store_bytes_max: Option<usize>,
-    pub(crate) evictable: Evictable,
-    pub(crate) eviction_policy: EvictionPolicy,
+    pub evictable: Evictable,
+    pub eviction_policy: EvictionPolicy,
     pub history_bytes: usize,
     pub history_time: Duration,
     pub notify_keyspace_events: Notifications,

@@ -2,20 +2,20 @@
 
 use super::flags::Raw;
 use super::{DeclaredUser, Password, UsageError, users};
-use crate::util::watched_files::read_file;
+use raftkv_host::watched_files::read_file;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoginConfig {
     /// From `--requirepass`, or from `password_file`.
-    pub(crate) passwords: Vec<Password>,
-    pub(crate) password_file: Option<PathBuf>,
-    pub(crate) join_passwords: Vec<Password>,
-    pub(crate) users: Vec<DeclaredUser>,
-    pub(crate) is_protected: bool,
-    pub(crate) trusted_hosts: Vec<String>,
+    pub passwords: Vec<Password>,
+    pub password_file: Option<PathBuf>,
+    pub join_passwords: Vec<Password>,
+    pub users: Vec<DeclaredUser>,
+    pub is_protected: bool,
+    pub trusted_hosts: Vec<String>,
     /// With these settings, releases up to 0.8.0 have served other machines without a password.
-    pub(crate) was_open_by_default: bool,
+    pub was_open_by_default: bool,
 }
 
 fn read_passwords(flag: &str, path: Option<&Path>) -> Result<Vec<Password>, UsageError> {

@@ -1,9 +1,9 @@
 //! The members that bootstrap the cluster, and the address at which others find this node.
 
 use super::{Config, PORT, UsageError};
-use crate::raft;
-use crate::raft::payload::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX};
-use crate::util::characters::is_harmful;
+use raftkv_raft as raft;
+use raftkv_raft::payload::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX};
+use raftkv_util::characters::is_harmful;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 

@@ -4,8 +4,8 @@
 //! [`SMALLEST_SIZE_BYTES`]. In between it grows linearly. `node/memory/mod.rs` has the budget itself.
 
 use super::Config;
-use crate::kv::{ENTRY_COPIES_BYTES_MAX, Limits};
-use crate::protocol::binary::peer_frame_bytes_max;
+use raftkv_kv::{ENTRY_COPIES_BYTES_MAX, Limits};
+use raftkv_protocol::binary::peer_frame_bytes_max;
 use std::collections::BTreeSet;
 
 const MIB: usize = 1024 * 1024;
@@ -72,7 +72,7 @@ impl Config {
     }
 
     /// The limits of etcd's API: those of etcd, unless a flag has set others.
-    pub(crate) fn modest_limits(&self) -> Limits {
+    pub fn modest_limits(&self) -> Limits {
         let (Limits { key_bytes_max: key, value_bytes_max: value }, usual) =
             (self.limits, Limits::default());
         Limits {
@@ -85,30 +85,30 @@ impl Config {
     }
 
     /// Whether connections may use all free memory, because no flag caps what they hold.
-    pub(crate) fn buffers_borrow_memory(&self) -> bool {
+    pub fn buffers_borrow_memory(&self) -> bool {
         let buffers = self.scaled(24 * MIB, DEFAULT_BUFFERS_BYTES);
         (self.buffers_bytes_max, self.unread_bytes_max, self.unserved_bytes_max)
             == (buffers, buffers / 4, buffers / 4)
     }
 
     /// What a subscriber may leave unread, as in Redis, unless a flag has set the size of outboxes.
-    pub(crate) fn lag_bytes_min(&self) -> usize {
+    pub fn lag_bytes_min(&self) -> usize {
         let is_default = self.client_outbox_bytes_max == self.scaled(MIB, DEFAULT_OUTBOX_BYTES);
         self.memory_limit.filter(|_| is_default).map_or(0, |limit| (limit / 8).min(32 * MIB))
     }
 
     /// What all clients may have in flight, with the expected answers.
-    pub(crate) fn under_way_bytes_max(&self) -> usize {
+    pub fn under_way_bytes_max(&self) -> usize {
         self.scaled(2 * MIB, UNDER_WAY_BYTES_MAX)
     }
 
     /// What stays in memory of the log that is applied and on disk.
-    pub(crate) fn applied_log_bytes(&self) -> usize {
+    pub fn applied_log_bytes(&self) -> usize {
         self.scaled(MIB, APPLIED_LOG_BYTES)
     }
 
     /// The old values that running reads may keep.
-    pub(crate) fn view_bytes_max(&self) -> usize {
+    pub fn view_bytes_max(&self) -> usize {
         self.scaled(4 * MIB, ENTRY_COPIES_BYTES_MAX)
     }
 }

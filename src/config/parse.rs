@@ -1,9 +1,9 @@
 //! Single values: turns a text into a number, time, size, address or path, or says what is wrong.
 
 use super::PORT;
-use crate::net::address::{parse_address, parse_socket_address};
-use crate::net::tls::TlsMode;
-use crate::util::duration;
+use raftkv_net::address::{parse_address, parse_socket_address};
+use raftkv_net::tls::TlsMode;
+use raftkv_util::duration;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;

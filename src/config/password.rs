@@ -1,15 +1,15 @@
 //! The passwords that a node is started with.
 
-use crate::kv::PasswordHash;
-use crate::protocol::acl::{PASSWORD_CHARS_MIN, hash_password};
-use crate::util::text_file::{plain_string, secret_lines};
+use raftkv_host::text_file::{plain_string, secret_lines};
+use raftkv_kv::PasswordHash;
+use raftkv_protocol::acl::{PASSWORD_CHARS_MIN, hash_password};
 use std::fmt;
 
 /// The present password, and the one before or after it.
 const FILE_PASSWORDS_MAX: usize = 2;
 
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Password {
+pub struct Password {
     text: String,
     pub hash: PasswordHash,
 }
@@ -29,7 +29,7 @@ impl Password {
 
     /// Those of a file, one in each line. A file without any is an error, or a mistake would leave the
     /// cluster open.
-    pub(crate) fn all_in(bytes: &[u8]) -> Result<Vec<Password>, String> {
+    pub fn all_in(bytes: &[u8]) -> Result<Vec<Password>, String> {
         let text = plain_string(bytes);
         let passwords: Vec<_> = secret_lines(&text).into_iter().filter_map(Password::of).collect();
         match passwords.len() {
@@ -38,11 +38,11 @@ impl Password {
         }
     }
 
-    pub(crate) fn as_bytes(&self) -> &[u8] {
+    pub fn as_bytes(&self) -> &[u8] {
         self.text.as_bytes()
     }
 
-    pub(crate) fn is_short(&self) -> bool {
+    pub fn is_short(&self) -> bool {
         self.text.len() < PASSWORD_CHARS_MIN
     }
 }

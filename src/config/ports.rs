@@ -8,8 +8,8 @@ use super::logins::passwords_of_flags;
 use super::parse::parse_known_listen;
 use super::redis::{RedisValues, parse_file_mode};
 use super::{Password, UsageError, tls};
-use crate::net::tls::TlsPort;
-use crate::net::{ResolverConfig, UnixSocket, resolve_blocking};
+use raftkv_net::tls::TlsPort;
+use raftkv_net::{ResolverConfig, UnixSocket, resolve_blocking};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -19,14 +19,14 @@ const REDIS_BIND: &str = "* -::*";
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct BindAddress {
+pub struct BindAddress {
     pub ip: IpAddr,
     /// The node also starts if the machine lacks this address.
     pub is_optional: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct RedisPorts {
+pub struct RedisPorts {
     /// The addresses of all these ports. Empty: that of the main port.
     pub binds: Vec<BindAddress>,
     /// Redis's `port`. This one or `tls` may be the main port.
@@ -156,7 +156,7 @@ fn group_id(name: &str) -> Result<u32, String> {
 
 impl RedisPorts {
     /// Whether this is Redis's `port` or its `tls-port`.
-    pub(crate) fn has_port(&self, port: u16) -> bool {
+    pub fn has_port(&self, port: u16) -> bool {
         self.plain == Some(port) || self.tls.as_ref().is_some_and(|tls| tls.port == port)
     }
 

@@ -6,7 +6,7 @@ use super::typed::{self, Dialect, Typed};
 use super::{
     Invocation, SEGMENT_BYTES_MIN, UsageError, cluster_id, name_of, split_name, unknown_flag,
 };
-use crate::net::ResolverConfig;
+use raftkv_net::ResolverConfig;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::PathBuf;

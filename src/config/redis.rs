@@ -7,16 +7,16 @@ use super::parse::parse_limit;
 use super::ports::{BindAddress, parse_optional_port};
 use super::typed::only_value;
 use super::users::DeclaredUser;
-use crate::kv::redis::DATABASES;
-use crate::protocol::redis::known_settings::{
+use raftkv_kv::redis::DATABASES;
+use raftkv_protocol::redis::known_settings::{
     Meaning, StartSetting, is_secret, memory_value, save_points,
 };
-use crate::protocol::redis::{DisabledCommands, Setting};
+use raftkv_protocol::redis::{DisabledCommands, Setting};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// A node keeps its files in this subdirectory of `dir`, apart from those of Redis.
-pub(crate) const DATA_SUBDIRECTORY: &str = "raftkv";
+pub const DATA_SUBDIRECTORY: &str = "raftkv";
 
 /// The values that no flag of ours holds.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ pub struct RedisValues {
     /// The words of these users, whose meaning a later `acl-pubsub-default` changes.
     pub user_lines: Vec<Vec<String>>,
     pub join_password: Option<Password>,
-    pub(crate) disabled_commands: DisabledCommands,
+    pub disabled_commands: DisabledCommands,
     /// For the log, which has not begun yet.
     pub warnings: Vec<String>,
     /// The last value of each setting that was given, unless it is a secret.

@@ -2,26 +2,26 @@
 
 use super::flags::Raw;
 use super::{ProcessSettings, RedisPorts, UsageError};
-use crate::kv::{Evictable, EvictionPolicy, Protected};
-use crate::protocol::redis::DisabledCommands;
+use raftkv_kv::{Evictable, EvictionPolicy, Protected};
+use raftkv_protocol::redis::DisabledCommands;
 use std::time::Duration;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RedisConfig {
-    pub(crate) ports: RedisPorts,
-    pub(crate) script_timeout: Duration,
-    pub(crate) evictable: Evictable,
-    pub(crate) eviction_policy: EvictionPolicy,
-    pub(crate) protected_queues: Vec<Protected>,
-    pub(crate) is_cluster_mode: bool,
-    pub(crate) has_direct_messages: bool,
-    pub(crate) disabled_commands: DisabledCommands,
+    pub ports: RedisPorts,
+    pub script_timeout: Duration,
+    pub evictable: Evictable,
+    pub eviction_policy: EvictionPolicy,
+    pub protected_queues: Vec<Protected>,
+    pub is_cluster_mode: bool,
+    pub has_direct_messages: bool,
+    pub disabled_commands: DisabledCommands,
     /// What is doubtful about Redis's settings.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
     /// Whether a setting that is not given has Redis's default.
-    pub(crate) has_its_defaults: bool,
+    pub has_its_defaults: bool,
     /// Those of Redis's settings that no flag holds, by name.
-    pub(crate) settings: Vec<(&'static str, String)>,
+    pub settings: Vec<(&'static str, String)>,
     /// Redis would write its files by itself.
     pub(super) saves_files: bool,
     /// The settings ask for no persistence. The start turns this off if it finds data.
@@ -31,9 +31,9 @@ pub struct RedisConfig {
 
 impl RedisConfig {
     /// Redis's setting of that name.
-    pub(crate) fn databases(&self) -> usize {
+    pub fn databases(&self) -> usize {
         let given = self.settings.iter().find(|it| it.0 == "databases");
-        given.and_then(|it| it.1.parse().ok()).unwrap_or(crate::kv::redis::USUAL_DATABASES)
+        given.and_then(|it| it.1.parse().ok()).unwrap_or(raftkv_kv::redis::USUAL_DATABASES)
     }
 
     #[cold]

@@ -43,7 +43,7 @@ fn on_this_machine(address: SocketAddr) -> SocketAddr {
 
 impl Config {
     /// Whether the node listens on every address, and has taken loopback for its own.
-    pub(crate) fn is_address_guessed(&self) -> bool {
+    pub fn is_address_guessed(&self) -> bool {
         !self.given.contains("advertise")
             && !self.given.contains("peers")
             && self.listen.ip().is_unspecified()
@@ -56,7 +56,7 @@ impl Config {
     }
 
     /// The same, if the page is at this address.
-    pub(crate) fn how_to_connect_with(&self, page: Option<SocketAddr>) -> Vec<String> {
+    pub fn how_to_connect_with(&self, page: Option<SocketAddr>) -> Vec<String> {
         let is_single = self.members.keys().eq([&self.number]) && self.tls.is_none();
         let Some(http) = page.filter(|http| is_single && http.port() != 0) else {
             return Vec::new();

@@ -2,7 +2,7 @@
 
 use super::flags::Raw;
 use super::{Config, UsageError, file};
-use crate::net::tls::{TlsMode, TlsPort};
+use raftkv_net::tls::{TlsMode, TlsPort};
 use std::path::PathBuf;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -99,7 +99,7 @@ pub(super) fn check_replication(raw: &Raw, is_single: bool) -> Result<(), String
 
 impl Config {
     /// Whether the main port refuses clients without TLS.
-    pub(crate) fn clients_need_tls(&self) -> bool {
+    pub fn clients_need_tls(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.clients == TlsMode::Required)
     }
 }

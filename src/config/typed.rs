@@ -3,7 +3,7 @@
 
 use super::flags::{Flag, Raw};
 use super::{UsageError, file, redis, split_name, variable};
-use crate::protocol::redis::known_settings::{self, is_secret};
+use raftkv_protocol::redis::known_settings::{self, is_secret};
 use std::ffi::{OsStr, OsString};
 
 pub enum Typed {

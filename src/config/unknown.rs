@@ -7,8 +7,8 @@
 use super::flags::FLAGS;
 use super::habits;
 use super::typed::Directive;
-use crate::protocol::redis::known_settings::{self, Meaning};
-use crate::util::suggest::closest;
+use raftkv_protocol::redis::known_settings::{self, Meaning};
+use raftkv_util::suggest::closest;
 
 /// A name with one of these may protect data or access, whoever has invented it. After a dash, only the
 /// beginning of a word counts.
@@ -33,7 +33,7 @@ pub(super) fn may_ignore(Directive { name, values }: &Directive) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::file::parse_line;
+    use crate::file::parse_line;
 
     fn is_ignored(line: &str) -> bool {
         may_ignore(&parse_line(line.as_bytes()).unwrap())

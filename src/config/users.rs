@@ -2,11 +2,11 @@
 
 use super::redis::RedisValues;
 use super::{Password, file};
-use crate::kv::{DEFAULT_USER, Outcome, Refusal, User, Users, UsersChange, is_user_name};
-use crate::protocol::redis::{checked_rule, joined_selectors, user_error};
+use raftkv_kv::{DEFAULT_USER, Outcome, Refusal, User, Users, UsersChange, is_user_name};
+use raftkv_protocol::redis::{checked_rule, joined_selectors, user_error};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct DeclaredUser {
+pub struct DeclaredUser {
     pub name: String,
     /// What its rules make of a new user.
     pub user: User,
@@ -25,7 +25,7 @@ impl DeclaredUser {
         if all.iter().any(|known| known.name == name) {
             return Err(format!("{name} is declared twice"));
         }
-        if all.len() + 1 >= crate::kv::USERS_MAX {
+        if all.len() + 1 >= raftkv_kv::USERS_MAX {
             return Err("too many users".to_owned());
         }
         let mut rules = b"reset".to_vec();

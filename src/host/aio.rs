@@ -37,7 +37,7 @@ thread_local! {
 
 /// What a sync makes durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SyncKind {
+pub enum SyncKind {
     /// As `fdatasync`.
     Data,
     /// As `fsync`, which a directory needs.
@@ -48,7 +48,7 @@ pub(crate) enum SyncKind {
 type Outcome = Rc<RefCell<Option<io::Result<usize>>>>;
 
 /// A write or a sync that has been submitted.
-pub(crate) struct Request {
+pub struct Request {
     outcome: Outcome,
     /// The file of a queued sync. The kernel does not restart a request that a signal interrupts.
     synced: Option<(Rc<File>, SyncKind)>,
@@ -75,7 +75,7 @@ struct Submitted {
 
 /// From now on this thread's requests are asynchronous. Returns the file that becomes readable anew
 /// with each completion, or `None` if the kernel refuses.
-pub(crate) fn start() -> Option<RawFd> {
+pub fn start() -> Option<RawFd> {
     return_if_simulated!(|_| None);
     QUEUE.with_borrow_mut(|queue| {
         if queue.is_none() {
@@ -86,18 +86,18 @@ pub(crate) fn start() -> Option<RawFd> {
 }
 
 /// Whether the queue is started, and the kernel has not refused the last request.
-pub(crate) fn is_accepted() -> bool {
+pub fn is_accepted() -> bool {
     QUEUE.with_borrow(|queue| queue.as_ref().is_some_and(|queue| !queue.is_last_refused))
 }
 
 /// Whether the kernel takes [`write_durably`].
-pub(crate) fn has_durable_writes() -> bool {
+pub fn has_durable_writes() -> bool {
     QUEUE
         .with_borrow(|queue| queue.as_ref().is_some_and(|it| it.obeys_flags && !it.is_last_refused))
 }
 
 /// The file of [`start`] has become readable anew.
-pub(crate) fn note_wake_up() {
+pub fn note_wake_up() {
     QUEUE.with_borrow_mut(|queue| {
         if let Some(queue) = queue {
             queue.is_woken = !queue.in_flight.is_empty();
@@ -106,7 +106,7 @@ pub(crate) fn note_wake_up() {
 }
 
 /// As one call of `pwrite`, which may write less. It blocks unless the file is open for direct writes.
-pub(crate) fn write(file: &Rc<File>, offset: u64, bytes: &Rc<Aligned>) -> Request {
+pub fn write(file: &Rc<File>, offset: u64, bytes: &Rc<Aligned>) -> Request {
     let request = submit(write_block(offset, bytes.bytes(), 0), file, Some(bytes));
     // A write to the page cache is complete already, and the next step should not wait for a turn.
     note_wake_up();
@@ -115,7 +115,7 @@ pub(crate) fn write(file: &Rc<File>, offset: u64, bytes: &Rc<Aligned>) -> Reques
 
 /// Like [`write`], but the bytes that it reports as written are durable, with the metadata that lead to
 /// them. If the kernel cannot do that, it writes nothing.
-pub(crate) fn write_durably(file: &Rc<File>, offset: u64, bytes: &Rc<Aligned>) -> Request {
+pub fn write_durably(file: &Rc<File>, offset: u64, bytes: &Rc<Aligned>) -> Request {
     let block = write_block(offset, bytes.bytes(), ReadWriteFlags::DSYNC.bits());
     let request = has_durable_writes().then(|| submit(block, file, Some(bytes))).flatten();
     request.unwrap_or_else(|| Request::complete(Ok(0)))
@@ -134,7 +134,7 @@ fn write_block(offset: u64, bytes: &[u8], flags: u32) -> IoControlBlock {
 }
 
 /// Covers the writes that are complete by now.
-pub(crate) fn sync(file: &Rc<File>, kind: SyncKind) -> Request {
+pub fn sync(file: &Rc<File>, kind: SyncKind) -> Request {
     let opcode = if kind == SyncKind::Data { IOCB_CMD_FDSYNC } else { IOCB_CMD_FSYNC };
     let block = IoControlBlock { aio_lio_opcode: opcode as u16, ..IoControlBlock::default() };
     match submit(block, file, None) {
@@ -149,7 +149,7 @@ fn sync_blocking(file: &File, kind: SyncKind) -> io::Result<usize> {
 
 /// Closing a file that has lost its last name frees its blocks, which takes long for a large file. The
 /// kernel keeps a file open during a request, so it frees them itself unless the sync ends at once.
-pub(crate) fn close_in_background(file: File) {
+pub fn close_in_background(file: File) {
     let block =
         IoControlBlock { aio_lio_opcode: IOCB_CMD_FSYNC as u16, ..IoControlBlock::default() };
     // Nobody polls these requests, so the earlier ones must not fill the queue.

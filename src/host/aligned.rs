@@ -1,7 +1,7 @@
 //! Memory that the kernel can hand to a disk as it is.
 
 /// Alignment of the memory for direct writes, in bytes. It suits every disk.
-pub(crate) const ALIGNMENT: usize = 4 << 10;
+pub const ALIGNMENT: usize = 4 << 10;
 
 /// Bytes aligned for direct writes.
 #[derive(Default)]
@@ -43,7 +43,7 @@ impl Aligned {
     }
 }
 
-pub(crate) fn is_aligned(bytes: &[u8]) -> bool {
+pub fn is_aligned(bytes: &[u8]) -> bool {
     bytes.as_ptr().align_offset(ALIGNMENT) == 0
 }
 

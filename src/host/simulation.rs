@@ -72,6 +72,6 @@ pub fn on<T>(host: Rc<dyn Host>, work: impl FnOnce() -> T) -> T {
     result
 }
 
-pub(crate) fn current() -> Option<Rc<dyn Host>> {
+pub fn current() -> Option<Rc<dyn Host>> {
     HOST.with_borrow(Clone::clone)
 }

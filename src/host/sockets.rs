@@ -13,7 +13,7 @@ use std::time::Duration;
 const UNIX_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 #[derive(Debug)]
-pub(crate) enum TcpListener {
+pub enum TcpListener {
     Kernel(mio::net::TcpListener),
     /// Its streams pass for those of TCP: they take the same system calls, and only TCP's options fail.
     Unix(mio::net::UnixListener),
@@ -21,7 +21,7 @@ pub(crate) enum TcpListener {
     Simulated(Box<dyn super::simulation::Listener>),
 }
 
-pub(crate) enum TcpStream {
+pub enum TcpStream {
     Kernel(mio::net::TcpStream),
     #[cfg(feature = "simulation")]
     Simulated(Box<dyn super::simulation::Socket>),

@@ -1,7 +1,7 @@
 //! Asks a node's HTTP port who leads. Like a probe of the kubelet, that needs no credentials.
 
 use super::{Bounded, connect};
-use crate::net::{ResolverConfig, resolve_blocking};
+use raftkv_net::{ResolverConfig, resolve_blocking};
 use std::io::{Read, Write};
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ const READ_BYTES: u64 = 4096;
 
 /// The leader's name, or `None` if the node knows no leader. An error says that the node does not
 /// answer, or is too old to know the path.
-pub(crate) fn leader_according_to(host: &str, port: u16) -> Result<Option<String>, String> {
+pub fn leader_according_to(host: &str, port: u16) -> Result<Option<String>, String> {
     let until = Instant::now() + TIMEOUT;
     let addresses = resolve_blocking(host, port, &ResolverConfig::default(), until)?;
     let mut answer = String::new();

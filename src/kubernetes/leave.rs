@@ -21,8 +21,8 @@
 //! where they begin.
 
 use super::Api;
-use crate::util::json::Json;
-use crate::wal::LEAVE_FILE;
+use raftkv_util::json::Json;
+use raftkv_wal::LEAVE_FILE;
 use std::fs;
 use std::path::Path;
 

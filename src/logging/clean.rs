@@ -2,7 +2,7 @@
 //!
 //! Names, addresses and reasons come from strangers who reach the port.
 
-use crate::util::characters::is_harmful;
+use raftkv_util::characters::is_harmful;
 use std::fmt::Write;
 use std::io;
 

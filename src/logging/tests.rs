@@ -206,7 +206,7 @@ const CHILD: &str = "RAFTKV_TEST_FILE_LIMIT";
 fn a_file_that_may_not_grow_is_a_full_disk() {
     let _spawning = SPAWNING.lock();
     let output = std::process::Command::new(env::current_exe().unwrap())
-        .args(["--exact", "logging::tests::file_limit", "--ignored"])
+        .args(["--exact", "tests::file_limit", "--ignored"])
         .env(CHILD, "1")
         .output()
         .unwrap();

@@ -1,6 +1,6 @@
 //! `host:port` as people write it: for both command lines, and for addresses from other nodes.
 
-use crate::net::dns::{HOST_NAME_MAX, is_host_name, literal};
+use crate::dns::{HOST_NAME_MAX, is_host_name, literal};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// Splits `host:port`, `[v6]:port`, or `host` alone if there is a `default_port`. The host may be a name
@@ -51,7 +51,7 @@ pub fn parse_address(text: &str, default_port: Option<u16>) -> Result<(String, u
 }
 
 /// An address to listen on: `ip:port`, or `localhost:port`. Other names may have many addresses.
-pub(crate) fn parse_socket_address(text: &str) -> Option<SocketAddr> {
+pub fn parse_socket_address(text: &str) -> Option<SocketAddr> {
     match text.strip_prefix("localhost:") {
         Some(port) => Some((Ipv4Addr::LOCALHOST, port.parse().ok()?).into()),
         None => text.parse().ok(),
@@ -60,7 +60,7 @@ pub(crate) fn parse_socket_address(text: &str) -> Option<SocketAddr> {
 
 /// Whether a client is on the machine of a node that listens at `listen`. A node that listens on one
 /// address only cannot be reached over loopback, and a local client then has that address too.
-pub(crate) fn is_local(client: IpAddr, listen: SocketAddr) -> bool {
+pub fn is_local(client: IpAddr, listen: SocketAddr) -> bool {
     client.to_canonical().is_loopback() || client == listen.ip()
 }
 

@@ -19,7 +19,7 @@ const GROWTH_PART: usize = 4;
 
 /// Bytes that arrived and were not consumed yet.
 #[derive(Debug)]
-pub(crate) struct Inbox {
+pub struct Inbox {
     /// The allocated bytes, of which a part is in use.
     bytes: Vec<u8>,
     /// Everything before it is consumed.
@@ -33,7 +33,7 @@ pub(crate) struct Inbox {
 }
 
 impl Inbox {
-    pub(crate) fn new(max: usize) -> Inbox {
+    pub fn new(max: usize) -> Inbox {
         Inbox { bytes: Vec::new(), start: 0, end: 0, max, kept: KEPT_CAPACITY }
     }
 
@@ -54,12 +54,12 @@ impl Inbox {
     }
 
     #[inline]
-    pub(crate) fn bytes(&self) -> &[u8] {
+    pub fn bytes(&self) -> &[u8] {
         &self.bytes[self.start..self.end]
     }
 
     /// The allocated memory, in bytes.
-    pub(crate) fn held(&self) -> usize {
+    pub fn held(&self) -> usize {
         self.bytes.capacity()
     }
 
@@ -83,13 +83,13 @@ impl Inbox {
 
     /// Bytes that still fit.
     #[inline]
-    pub(crate) fn room(&self) -> usize {
+    pub fn room(&self) -> usize {
         self.max.saturating_sub(self.bytes().len())
     }
 
     /// The place for the next bytes, at most [`Inbox::room`]. Call [`Inbox::arrived`] once they are
     /// there.
-    pub(crate) fn spare(&mut self, most: usize) -> &mut [u8] {
+    pub fn spare(&mut self, most: usize) -> &mut [u8] {
         self.make_room(most);
         let wanted = self.end + most;
         if self.bytes.len() < wanted {
@@ -103,7 +103,7 @@ impl Inbox {
     }
 
     /// Appends bytes, at most [`Inbox::room`].
-    pub(crate) fn append(&mut self, bytes: &[u8]) {
+    pub fn append(&mut self, bytes: &[u8]) {
         self.make_room(bytes.len());
         let end = self.end + bytes.len();
         match self.bytes.get_mut(self.end..end) {
@@ -135,7 +135,7 @@ impl Inbox {
     ///
     /// # Panics
     /// If there are fewer.
-    pub(crate) fn consume(&mut self, n: usize) {
+    pub fn consume(&mut self, n: usize) {
         assert!(n <= self.bytes().len(), "consumed {n} bytes of {}", self.bytes().len());
         self.start += n;
         if self.start == self.end {

@@ -19,8 +19,8 @@ mod packet;
 pub use config::{HOST_NAME_MAX, Hosts, NAMESERVERS_MAX, ResolvConf, SEARCH_DOMAINS_MAX};
 pub use config::{is_host_name, literal};
 
-use crate::util::sorting;
 use packet::{AddressKind, DnsAnswer};
+use raftkv_util::sorting;
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};

@@ -33,12 +33,12 @@ pub(super) struct Grants {
 
 impl Net {
     #[inline]
-    pub(crate) fn has_grant(&self, conn: ConnId) -> bool {
+    pub fn has_grant(&self, conn: ConnId) -> bool {
         !self.grants.given.is_empty() && self.known(conn).is_some_and(|it| it.has_turn)
     }
 
     /// When a client has asked for the grant that it has. For any other, the present time.
-    pub(crate) fn waits_since(&self, conn: ConnId) -> Instant {
+    pub fn waits_since(&self, conn: ConnId) -> Instant {
         let grant = self.grants.given.iter().find(|it| it.conn == conn && self.has_grant(conn));
         grant.map_or(self.now, |it| it.asked_at)
     }
@@ -61,7 +61,7 @@ impl Net {
 
     /// Like [`Net::pause_reading`], but the client keeps a grant that it has. If the grant went round,
     /// all long requests would grow side by side, and none would complete.
-    pub(crate) fn pause_with_grant(&mut self, conn: ConnId) {
+    pub fn pause_with_grant(&mut self, conn: ConnId) {
         let had_grant = self.has_grant(conn);
         self.pause_reading(conn, true);
         if had_grant && let Some(connection) = self.open(conn) {

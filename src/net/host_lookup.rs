@@ -5,7 +5,7 @@ use super::{DNS_TOKEN, Net};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-pub(crate) struct HostLookup {
+pub struct HostLookup {
     queries: Vec<Query>,
     found: Vec<IpAddr>,
     deadline: Instant,
@@ -13,7 +13,7 @@ pub(crate) struct HostLookup {
 
 impl Net {
     /// A name that has no address after `timeout` is left out.
-    pub(crate) fn begin_lookup(&self, hosts: &[String], timeout: Duration) -> HostLookup {
+    pub fn begin_lookup(&self, hosts: &[String], timeout: Duration) -> HostLookup {
         let query = |host: &String| {
             let mut query = Query::new(host, &self.config.resolver, fastrand::u64(..), DNS_TOKEN);
             query.hurry(timeout);
@@ -24,7 +24,7 @@ impl Net {
     }
 
     /// Call this once a turn until it returns the addresses. An answer ends the wait.
-    pub(crate) fn continue_lookup(&self, lookup: &mut HostLookup) -> Option<Vec<IpAddr>> {
+    pub fn continue_lookup(&self, lookup: &mut HostLookup) -> Option<Vec<IpAddr>> {
         let HostLookup { queries, found, deadline } = lookup;
         queries.retain_mut(|query| match query.drive(self.poll.registry(), self.now) {
             ResolveState::Pending(_) => self.now < *deadline,

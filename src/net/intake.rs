@@ -81,12 +81,12 @@ impl Net {
     }
 
     /// Changes what all clients together may have sent that is not consumed.
-    pub(crate) fn limit_unserved(&mut self, bytes_max: usize) {
+    pub fn limit_unserved(&mut self, bytes_max: usize) {
         self.intake.max = bytes_max;
     }
 
     /// Reads from a paused client that does not read its replies, as long as there is memory to spare.
-    pub(crate) fn read_ahead_if_stuck(&mut self, conn: ConnId) {
+    pub fn read_ahead_if_stuck(&mut self, conn: ConnId) {
         if self.idle_time(conn) >= STUCK_TIME
             && self.open(conn).is_some_and(|it| !it.outbox.is_empty())
         {
@@ -95,7 +95,7 @@ impl Net {
     }
 
     /// Reads from a paused client, as long as there is memory to spare.
-    pub(crate) fn read_ahead(&mut self, conn: ConnId) {
+    pub fn read_ahead(&mut self, conn: ConnId) {
         if !self.intake.is_scarce()
             && let Some(connection) = self.open(conn)
         {
@@ -105,13 +105,13 @@ impl Net {
     }
 
     /// Whether bytes have arrived that are not consumed, even if they are still in the socket.
-    pub(crate) fn has_unread(&self, conn: ConnId) -> bool {
+    pub fn has_unread(&self, conn: ConnId) -> bool {
         self.known(conn).is_some_and(|it| it.has_unread())
     }
 
     /// While this holds, replies leave only when the client has sent more. So one that waits for them
     /// falls silent, and one that does not wait is hardly delayed.
-    pub(crate) fn delay_last_replies(&mut self, conn: ConnId, delays_replies: bool) {
+    pub fn delay_last_replies(&mut self, conn: ConnId, delays_replies: bool) {
         let Some(connection) = self.open(conn) else { return };
         if std::mem::replace(&mut connection.delays_replies, delays_replies) && !delays_replies {
             self.mark_dirty(conn);
@@ -119,23 +119,23 @@ impl Net {
     }
 
     /// Whether bytes have come in bulk in the last `time`, as those of a long pipeline do.
-    pub(crate) fn has_sent_bulk_within(&self, conn: ConnId, time: Duration) -> bool {
+    pub fn has_sent_bulk_within(&self, conn: ConnId, time: Duration) -> bool {
         self.known(conn).and_then(|it| it.bulk_read_at).is_some_and(|at| self.now < at + time)
     }
 
     /// Whether the caller has let go of the connection, but the other side has not closed it yet.
-    pub(crate) fn is_lingering(&self, conn: ConnId) -> bool {
+    pub fn is_lingering(&self, conn: ConnId) -> bool {
         let known = self.known(conn).filter(|it| !it.is_closed());
         known.is_some_and(|it| matches!(it.phase, Phase::Flushing | Phase::Lingering))
     }
 
     /// For how long nothing has come.
-    pub(crate) fn time_since_input(&self, conn: ConnId) -> Duration {
+    pub fn time_since_input(&self, conn: ConnId) -> Duration {
         self.known(conn).map_or(Duration::ZERO, |it| self.now.saturating_duration_since(it.read_at))
     }
 
     /// For how long nothing has come or gone.
-    pub(crate) fn idle_time(&self, conn: ConnId) -> Duration {
+    pub fn idle_time(&self, conn: ConnId) -> Duration {
         self.known(conn)
             .map_or(Duration::ZERO, |it| self.now.saturating_duration_since(it.active_at))
     }
@@ -147,7 +147,7 @@ impl Net {
 
     /// Whether the caller has memory for the request that this client is sending, and takes its bytes
     /// out of the inbox as they come. Then the client does not wait for the others.
-    pub(crate) fn set_provided_for(&mut self, conn: ConnId, is_provided_for: bool) {
+    pub fn set_provided_for(&mut self, conn: ConnId, is_provided_for: bool) {
         let Some(connection) = self.get(conn) else { return };
         connection.is_provided_for = is_provided_for;
         if is_provided_for {

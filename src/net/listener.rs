@@ -12,10 +12,10 @@
 
 use super::connection::{CLIENT_KEEPALIVE, CLIENT_UNSENT_IN_KERNEL};
 use super::{Entrance, Port};
-use crate::host::return_if_simulated;
-use crate::host::sockets::{TcpListener, TcpStream};
 use log::{info, warn};
 use mio::{Registry, Token};
+use raftkv_host::return_if_simulated;
+use raftkv_host::sockets::{TcpListener, TcpStream};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::fs::File;
 use std::io::{self, ErrorKind};

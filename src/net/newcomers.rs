@@ -35,7 +35,7 @@ impl Net {
     }
 
     /// The connection is a newcomer from now on: it was just accepted, or has had its answer over HTTP.
-    pub(crate) fn await_request(&mut self, conn: ConnId) {
+    pub fn await_request(&mut self, conn: ConnId) {
         self.forget_newcomer(conn);
         let now = self.now;
         let Some(connection) = self.open(conn) else { return };
@@ -67,12 +67,12 @@ impl Net {
     }
 
     /// Open connections of clients and peers that this node accepted, without the newcomers.
-    pub(crate) fn established(&self) -> usize {
+    pub fn established(&self) -> usize {
         self.inbound - self.newcomers.len()
     }
 
     /// Newcomers that have been silent for at least this long.
-    pub(crate) fn silent_newcomers(&self, timeout: Duration) -> Vec<ConnId> {
+    pub fn silent_newcomers(&self, timeout: Duration) -> Vec<ConnId> {
         let is_silent = |it: &&Connection| {
             let silence = self.silence(it.id).filter(|_| it.phase == Phase::Open);
             it.newcomer_since.is_some() && silence.is_some_and(|silence| silence >= timeout)

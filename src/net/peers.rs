@@ -15,13 +15,13 @@ impl Net {
     }
 
     /// Like `dial`, but without a pause, and also while the peer has a connection to this node.
-    pub(crate) fn call_back(&mut self, peer: u64, now: Instant) {
+    pub fn call_back(&mut self, peer: u64, now: Instant) {
         self.now = self.now.max(now);
         self.dialer.call_back(peer, now);
     }
 
     /// The peer is about to dial this node, so the next attempt waits a moment instead of crossing it.
-    pub(crate) fn await_call_back(&mut self, peer: u64) {
+    pub fn await_call_back(&mut self, peer: u64) {
         self.dialer.await_call_back(peer);
     }
 

@@ -3,13 +3,13 @@
 
 use super::listener::{self, Acceptor};
 use super::{CLIENT_LISTENERS_TOKEN, ConnId, LISTENER_TOKEN, Net, UnixSocket};
-use crate::host::sockets::TcpListener;
+use raftkv_host::sockets::TcpListener;
 use std::io;
 use std::net::SocketAddr;
 
 /// The port at which a connection was accepted. The optional ones have their numbers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Port {
+pub enum Port {
     #[default]
     Main,
     Standalone(u16),
@@ -18,7 +18,7 @@ pub(crate) enum Port {
 
 /// How a connection has reached the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Entrance {
+pub enum Entrance {
     /// Its first byte tells whether it speaks TLS, with the node's certificate.
     Tcp,
     /// Redis's `tls-port`.
@@ -46,7 +46,7 @@ impl Port {
 
 impl Net {
     /// Listens at one more address. If it is the main one, only the role of that listener changes.
-    pub(crate) fn listen_at(
+    pub fn listen_at(
         &mut self,
         address: SocketAddr,
         port: Port,
@@ -64,7 +64,7 @@ impl Net {
     }
 
     /// Its clients are told of `tcp_port`. If that is 0, the socket replaces the main listener.
-    pub(crate) fn listen_at_path(&mut self, socket: &UnixSocket, tcp_port: u16) -> io::Result<()> {
+    pub fn listen_at_path(&mut self, socket: &UnixSocket, tcp_port: u16) -> io::Result<()> {
         let token = if tcp_port == 0 { LISTENER_TOKEN } else { CLIENT_LISTENERS_TOKEN };
         let acceptor =
             self.new_acceptor(socket.listen()?, token, Port::Standalone(tcp_port), Entrance::Unix)?;
@@ -93,12 +93,12 @@ impl Net {
     }
 
     /// Refuses new connections everywhere but at the listener for HTTP. Open connections stay.
-    pub(crate) fn stop_listening(&mut self) {
+    pub fn stop_listening(&mut self) {
         self.listen_only_for_peers(false);
     }
 
     /// Like `stop_listening`, but if `awaits_peer`, the main port stays open or opens again.
-    pub(crate) fn listen_only_for_peers(&mut self, awaits_peer: bool) {
+    pub fn listen_only_for_peers(&mut self, awaits_peer: bool) {
         let main = self.local_addr;
         let others = self.client_acceptors.iter_mut().map(|it| (it, CLIENT_LISTENERS_TOKEN));
         for (acceptor, token) in others.chain([(&mut self.acceptor, LISTENER_TOKEN)]) {
@@ -117,21 +117,21 @@ impl Net {
         }
     }
 
-    pub(crate) fn is_main_standalone(&self) -> bool {
+    pub fn is_main_standalone(&self) -> bool {
         self.acceptor.port.is_standalone()
     }
 
-    pub(crate) fn entrance_of(&self, conn: ConnId) -> Entrance {
+    pub fn entrance_of(&self, conn: ConnId) -> Entrance {
         self.known(conn).map_or(Entrance::Tcp, |known| known.entrance)
     }
 
     /// A connection that this node has dialled counts as one of the main port.
-    pub(crate) fn port_of(&self, conn: ConnId) -> Port {
+    pub fn port_of(&self, conn: ConnId) -> Port {
         self.known(conn).map_or(Port::Main, |known| known.port)
     }
 
     /// `None`: this node has no sentinel port.
-    pub(crate) fn sentinel_port(&self) -> Option<u16> {
+    pub fn sentinel_port(&self) -> Option<u16> {
         self.client_acceptors.iter().find_map(|acceptor| match acceptor.port {
             Port::Sentinel(number) => Some(number),
             Port::Main | Port::Standalone(_) => None,

@@ -5,9 +5,9 @@
 //! which would otherwise look like silence.
 
 use super::dns::{Hosts, Lookup, LookupStep, NAMESERVERS_MAX, PACKET_MAX, ResolvConf};
-use crate::util::text_file::plain_string;
 use mio::net::UdpSocket;
 use mio::{Interest, Registry, Token};
+use raftkv_host::text_file::plain_string;
 use rustix::fs::OFlags;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};

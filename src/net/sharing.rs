@@ -11,7 +11,7 @@ const PARTS_MAX: usize = 16;
 /// See [`SharingOutbox::seal_if_long`].
 const SEALED_BYTES_MIN: usize = 256 * 1024;
 
-pub(crate) type SharedBytes = Box<dyn Deref<Target = [u8]>>;
+pub type SharedBytes = Box<dyn Deref<Target = [u8]>>;
 
 #[derive(Default)]
 pub(super) struct SharingOutbox {

@@ -12,9 +12,9 @@
 //! SIGALRM ends a process that was started with a time limit, as `alarm` survives `exec`. SIGXCPU
 //! warns of `ulimit -t` before the end. With SIGPWR a power supply or a container's host says that
 //! the machine goes down. SIGTTOU cannot be caught usefully: it comes back with every write. So
-//! lines of the log that would cause it are dropped ([`crate::logging`]).
+//! lines of the log that would cause it are dropped ([`raftkv_logging`]).
 
-use crate::host::return_if_simulated;
+use raftkv_host::return_if_simulated;
 use rustix::fs::{Mode, OFlags, open};
 use rustix::process::Signal;
 use signal_hook::consts::{

@@ -17,14 +17,15 @@ mod other_stores;
 mod p521;
 mod pem_files;
 
-pub(crate) use client_port::{PortCredentials, TlsPort};
+pub(crate) use client_port::PortCredentials;
+pub use client_port::TlsPort;
 pub use credentials::{Pem, TlsCredentials};
-pub(crate) use expiry::ChainEnd;
+pub use expiry::ChainEnd;
 #[cfg(feature = "server")]
-pub(crate) use issued::IssuedCertificate;
+pub use issued::IssuedCertificate;
 #[cfg(feature = "server")]
-pub(crate) use other_stores::{StoreTls, StoreTrust, Verification};
-pub(crate) use pem_files::{PemFile, tidy_pem};
+pub use other_stores::{StoreTls, StoreTrust, Verification};
+pub use pem_files::{PemFile, tidy_pem};
 
 use super::buffer::{Flushed, Outbox};
 use super::connection::Connection;
@@ -63,7 +64,7 @@ impl Net {
         self.tls = Some((credentials, peers));
     }
 
-    pub(crate) fn use_at_tls_port(&mut self, credentials: PortCredentials) {
+    pub fn use_at_tls_port(&mut self, credentials: PortCredentials) {
         self.tls_port = Some(credentials);
     }
 
@@ -82,7 +83,7 @@ impl Net {
     }
 
     /// Plain connections of clients at the ports for which `--tls-clients` holds.
-    pub(crate) fn unencrypted_clients(&self) -> usize {
+    pub fn unencrypted_clients(&self) -> usize {
         let is_counted = |it: &Connection| {
             let is_client = it.is_open() && it.peer.is_none() && !it.is_http_only;
             is_client && it.entrance == Entrance::Tcp && it.tls().is_none() && !it.may_speak_tls
@@ -99,7 +100,7 @@ impl Net {
 
     /// Whether the other side's certificate says what it is for. Without the extension it passes for a
     /// server's and for a client's.
-    pub(crate) fn has_extended_key_usage(&self, conn: ConnId) -> bool {
+    pub fn has_extended_key_usage(&self, conn: ConnId) -> bool {
         self.tls_of(conn).is_some_and(|tls| credentials::has_extended_key_usage(tls.certificates()))
     }
 
@@ -115,7 +116,7 @@ impl Net {
     }
 
     /// Whether this node's own certificate is for this host name, also by a wildcard.
-    pub(crate) fn has_certificate_for(&self, name: &str) -> bool {
+    pub fn has_certificate_for(&self, name: &str) -> bool {
         let own = self.tls.as_ref().and_then(|(credentials, _)| credentials.own.first());
         own.is_some_and(|certificate| names::is_for(certificate, name))
     }
@@ -129,11 +130,11 @@ impl Net {
     }
 
     #[cold]
-    pub(crate) fn is_named_at_tls_port(&self, conn: ConnId) -> bool {
+    pub fn is_named_at_tls_port(&self, conn: ConnId) -> bool {
         self.entrance_of(conn) == Entrance::Tls && self.user_of(conn).is_some()
     }
 
-    fn tls_of(&self, conn: ConnId) -> Option<&TlsStream<crate::host::sockets::TcpStream>> {
+    fn tls_of(&self, conn: ConnId) -> Option<&TlsStream<raftkv_host::sockets::TcpStream>> {
         self.known(conn).and_then(Connection::tls)
     }
 }

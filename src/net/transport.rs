@@ -12,7 +12,7 @@ const REQUEST_UNSENT_BYTES: u32 = 64 * 1024;
 
 /// For a client's socket. Small messages leave at once, and a write that proceeds shows that the link
 /// does.
-pub(crate) fn set_client_options(socket: &TcpStream) -> io::Result<()> {
+pub fn set_client_options(socket: &TcpStream) -> io::Result<()> {
     socket.set_nodelay(true)?;
     SockRef::from(socket).set_tcp_notsent_lowat(REQUEST_UNSENT_BYTES)
 }

@@ -9,9 +9,9 @@ use super::{
     HTTP_CONNECTIONS_MAX, HTTP_LISTENER_TOKEN, LISTENER_TOKEN, Net, NetEvent, SIGNAL_TOKEN,
     WAKE_TOKEN, in_words,
 };
-use crate::host::sockets::TcpStream;
-use crate::host::{self, return_if_simulated};
 use mio::event::Event;
+use raftkv_host::sockets::TcpStream;
+use raftkv_host::{self as host, return_if_simulated};
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -72,7 +72,7 @@ impl Net {
 
     /// Whether a wait would end at once. It takes no event.
     #[cfg(feature = "server")]
-    pub(crate) fn has_input(&self) -> bool {
+    pub fn has_input(&self) -> bool {
         use rustix::event::{PollFd, PollFlags, Timespec, poll};
         return_if_simulated!(|_| true);
         let mut watched = [PollFd::new(self.poll.registry(), PollFlags::IN)];
@@ -81,7 +81,7 @@ impl Net {
 
     /// The first half of [`Net::wait`]. Returns how long the poll may block.
     #[inline]
-    pub(crate) fn prepare_wait(&mut self, deadline: Instant, now: Instant) -> Duration {
+    pub fn prepare_wait(&mut self, deadline: Instant, now: Instant) -> Duration {
         self.now = now;
         self.free_slots();
         self.run_timers();
@@ -90,11 +90,7 @@ impl Net {
     }
 
     /// The second half. A simulator has let the time pass before it calls this.
-    pub(crate) fn wait_for(
-        &mut self,
-        timeout: Duration,
-        events: &mut Vec<NetEvent>,
-    ) -> io::Result<()> {
+    pub fn wait_for(&mut self, timeout: Duration, events: &mut Vec<NetEvent>) -> io::Result<()> {
         events.clear();
         let now = self.now;
         let busy = now.saturating_duration_since(self.woke);
@@ -428,7 +424,7 @@ impl Net {
     }
 
     /// Reads the next few bytes from a client with a grant, without an event. Returns how many.
-    pub(crate) fn read_granted(&mut self, conn: ConnId) -> usize {
+    pub fn read_granted(&mut self, conn: ConnId) -> usize {
         let has_more = self.open(conn).is_some_and(|it| it.has_turn && it.wants_reading());
         if has_more { self.read_one(conn, READ_PER_TURN, false, false) } else { 0 }
     }

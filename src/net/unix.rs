@@ -1,6 +1,6 @@
 //! A listening Unix socket, and its file.
 
-use crate::host::sockets::TcpListener;
+use raftkv_host::sockets::TcpListener;
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::fs::{self, Permissions};
 use std::io::{self, ErrorKind};
@@ -8,7 +8,7 @@ use std::os::unix::fs::{FileTypeExt, PermissionsExt, chown};
 use std::path::PathBuf;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct UnixSocket {
+pub struct UnixSocket {
     pub path: PathBuf,
     /// 0: the umask decides.
     pub mode: u32,

@@ -2,8 +2,8 @@
 //! by its own time, and saves as many as its own disk has space for.
 
 use super::Node;
-use crate::kv::HistoryLimits;
-use crate::raft::Index;
+use raftkv_kv::HistoryLimits;
+use raftkv_raft::Index;
 use std::collections::VecDeque;
 
 /// A change stays longer than it has to by less than one part of so many.
@@ -39,12 +39,12 @@ impl Node {
 
     /// Sets the memory for the history. Changes that are `long_ticks_max` old stay only as far as the
     /// short history has room, so that a cluster in which nobody compacts does not fill the long one.
-    pub(crate) fn set_history_limits(&mut self, limits: HistoryLimits, long_ticks_max: u64) {
+    pub fn set_history_limits(&mut self, limits: HistoryLimits, long_ticks_max: u64) {
         self.machine.set_history_limits(limits);
         self.aging.long_ticks_max = long_ticks_max;
     }
 
-    pub(crate) fn note_spare_disk(&mut self, bytes: u64) {
+    pub fn note_spare_disk(&mut self, bytes: u64) {
         self.aging.spare_disk_bytes = usize::try_from(bytes).ok();
     }
 

@@ -1,8 +1,8 @@
 //! Gives an answer to the client or the peer that waits for it.
 
-use crate::kv::{Answer, Executed, Failure, FailureCode, LeaderHint, USERS_HAVE_CHANGED};
-use crate::node::{Node, NodeMessage, Origin, Ticket};
-use crate::raft::{Index, number};
+use crate::{Node, NodeMessage, Origin, Ticket};
+use raftkv_kv::{Answer, Executed, Failure, FailureCode, LeaderHint, USERS_HAVE_CHANGED};
+use raftkv_raft::{Index, number};
 
 impl Node {
     pub(super) fn answer_written(&mut self, origin: Origin, executed: Executed) {
@@ -30,7 +30,7 @@ impl Node {
     }
 
     /// Answers a request that this node has not taken.
-    pub(crate) fn refuse_request(&mut self, ticket: Ticket, failure: Failure) {
+    pub fn refuse_request(&mut self, ticket: Ticket, failure: Failure) {
         self.answers.push((ticket, Answer::Failed(failure)));
     }
 
@@ -68,7 +68,7 @@ pub(super) fn failure(code: FailureCode, message: String) -> Failure {
     Failure { code, message, leader: None }
 }
 
-pub(crate) fn incomplete() -> Failure {
+pub fn incomplete() -> Failure {
     let what =
         "a restore or an import is incomplete: wait for it, or run it again; nothing was done";
     failure(FailureCode::NotPossible, what.to_owned())
@@ -78,7 +78,7 @@ pub(super) fn users_have_changed() -> Failure {
     overloaded(format!("{USERS_HAVE_CHANGED}, and the request may not be allowed any more"))
 }
 
-pub(crate) fn overloaded(what: String) -> Failure {
+pub fn overloaded(what: String) -> Failure {
     failure(FailureCode::Overloaded, format!("{what}; nothing was done, try again later"))
 }
 

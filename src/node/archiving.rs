@@ -13,22 +13,19 @@
 
 use super::answers::overloaded;
 use super::{BackupTicket, Node, Origin};
-use crate::kv::{Answer, BackupPart, ClusterSetting, Command, Machine, Override, SettingChange};
-use crate::raft::payload::put_payload;
-use crate::raft::{Entry, Index, Payload, Raft, Term, number};
-use crate::util::codec::{put_sized, put_u64};
+use raftkv_kv::ARCHIVE_ENDED;
+use raftkv_kv::{Answer, BackupPart, ClusterSetting, Command, Machine, Override, SettingChange};
+use raftkv_raft::payload::put_payload;
+use raftkv_raft::{Entry, Index, Payload, Raft, number};
+use raftkv_util::codec::{put_sized, put_u64};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// In a request for a piece of a backup, this term names the log. No snapshot has it.
-pub(crate) const LOG_TERM: Term = 0;
 /// An answer has entries up to about this many bytes, and at least one.
-pub(crate) const LOG_PIECE_BYTES: usize = 1 << 20;
+pub const LOG_PIECE_BYTES: usize = 1 << 20;
 const DATE_INTERVAL_MS: u64 = 100;
 /// An archive that lacks the writes of this long has stopped. A restart of its archiver takes less.
-pub(crate) const ARCHIVE_LAG_MAX: Duration = Duration::from_secs(45);
-/// In place of a report's time: an operator has ended the archive.
-pub(crate) const ARCHIVE_ENDED: u64 = u64::MAX;
+pub const ARCHIVE_LAG_MAX: Duration = Duration::from_secs(45);
 
 #[derive(Debug, Default)]
 pub(super) struct Archiving {
@@ -67,7 +64,7 @@ impl Archiving {
 }
 
 /// What this node knows of the archive.
-pub(crate) struct ArchiveStatus<'a> {
+pub struct ArchiveStatus<'a> {
     archiving: &'a Archiving,
     machine: &'a Machine,
     now_ms: u64,
@@ -75,19 +72,16 @@ pub(crate) struct ArchiveStatus<'a> {
 
 impl ArchiveStatus<'_> {
     /// 0 if no archiver has asked this process.
-    #[cfg(feature = "server")]
-    pub(crate) fn complete_ms(&self) -> u64 {
+    pub fn complete_ms(&self) -> u64 {
         self.archiving.complete_ms
     }
 
-    #[cfg(feature = "server")]
-    pub(crate) fn gaps(&self) -> u64 {
+    pub fn gaps(&self) -> u64 {
         self.archiving.gaps
     }
 
     /// Whether an archive has begun, and advances.
-    #[cfg(feature = "server")]
-    pub(crate) fn is_archived(&self) -> bool {
+    pub fn is_archived(&self) -> bool {
         self.logged().is_some() && self.stopped_ms().is_none()
     }
 
@@ -96,7 +90,7 @@ impl ArchiveStatus<'_> {
     }
 
     /// If the archive has stopped: it lacks at least the writes from this time on.
-    pub(crate) fn stopped_ms(&self) -> Option<u64> {
+    pub fn stopped_ms(&self) -> Option<u64> {
         match self.logged() {
             Some(0) | None => self.late_ms(),
             stopped => stopped,
@@ -225,7 +219,7 @@ impl ArchiveKeeper<'_> {
 }
 
 impl Node {
-    pub(crate) fn archive(&self) -> ArchiveStatus<'_> {
+    pub fn archive(&self) -> ArchiveStatus<'_> {
         ArchiveStatus { archiving: &self.archiving, machine: &self.machine, now_ms: self.now_ms() }
     }
 
@@ -251,29 +245,23 @@ impl Node {
         true
     }
 
-    #[cfg(feature = "server")]
-    pub(crate) fn date_entries(&mut self) {
+    pub fn date_entries(&mut self) {
         self.archiving.next_date_ms = Some(0);
     }
 
     /// The entries to read from the disk for an archiver.
-    pub(crate) fn applied_from(&self, first: Index) -> RangeInclusive<Index> {
+    pub fn applied_from(&self, first: Index) -> RangeInclusive<Index> {
         first..=self.machine.applied()
     }
 
     /// The archiver asks again after a pause, in which the node serves its clients.
-    pub(crate) fn defer_archiver(&mut self, ticket: BackupTicket) {
+    pub fn defer_archiver(&mut self, ticket: BackupTicket) {
         let what = "the leader is searching the log from before its start".to_owned();
         self.answer(ticket.0, Answer::Failed(overloaded(what)));
     }
 
     /// Answers an archiver with what the disk had. "Begun" tells it to begin with a snapshot.
-    pub(crate) fn log_read_for_archiver(
-        &mut self,
-        ticket: BackupTicket,
-        report: u64,
-        entries: &[Entry],
-    ) {
+    pub fn log_read_for_archiver(&mut self, ticket: BackupTicket, report: u64, entries: &[Entry]) {
         let answer = if entries.is_empty() {
             self.archiving.gaps += u64::from(report != 0);
             let (index, leader) = (self.machine.applied(), number(self.raft.id()));
@@ -289,8 +277,9 @@ impl Node {
 mod tests {
     use super::super::{Routing, testing};
     use super::*;
-    use crate::kv::{BackupRequest, Request};
-    use crate::raft::{RaftConfig, Restored};
+    use raftkv_kv::LOG_TERM;
+    use raftkv_kv::{BackupRequest, Request};
+    use raftkv_raft::{RaftConfig, Restored};
 
     const BEGIN_MS: u64 = 1_800_000_000_000;
     const LATE_MS: u64 = ARCHIVE_LAG_MAX.as_millis() as u64 + 1000;

@@ -5,8 +5,8 @@
 //! every node that has another; that may be the leader itself. No node believes a single other one, so
 //! one broken state cannot spoil the sound ones.
 
-use crate::raft::{Index, NodeId, quorum};
-use crate::util::vec_map::VecMap;
+use raftkv_raft::{Index, NodeId, quorum};
+use raftkv_util::vec_map::VecMap;
 use std::collections::VecDeque;
 
 /// Indexes between two points of comparison.

@@ -13,15 +13,12 @@
 //! and again.
 
 use super::answers::{failure, overloaded};
-use super::{LOG_TERM, Node, Origin};
-use crate::kv::{Answer, BackupPart, BackupRequest, Failure, FailureCode};
-use crate::raft::{Index, Position, number};
+use super::{Node, Origin};
+use raftkv_kv::{Answer, BackupPart, BackupRequest, Failure, FailureCode};
+use raftkv_kv::{LOG_TERM, PAST_LOG_TERM};
+use raftkv_raft::{Index, Position, number};
 use std::rc::Rc;
 
-/// In a request for a piece, a term with this flag asks for the node's past (`replica/past.rs`).
-pub(crate) const PAST_TERM_FLAG: u64 = 1 << 63;
-/// This term then names the log. With the offset 1, only a leader that has caught up answers.
-pub(crate) const PAST_LOG_TERM: u64 = u64::MAX;
 /// Pieces read from the disk per turn.
 const READS_PER_TURN: usize = 4;
 /// Pieces of all clients that may wait to be read.
@@ -87,7 +84,7 @@ impl Node {
     }
 
     /// Asks for a snapshot with all that is applied, unless there is one. Returns the last such entry.
-    pub(crate) fn want_snapshot(&mut self) -> Index {
+    pub fn want_snapshot(&mut self) -> Index {
         self.backups.wanted = self.backups.wanted.max(self.machine.applied());
         self.machine.applied()
     }
@@ -98,7 +95,7 @@ impl Node {
     }
 
     /// Whether the snapshots on disk should stay for a while.
-    pub(crate) fn is_backed_up(&self) -> bool {
+    pub fn is_backed_up(&self) -> bool {
         let is_used = self.now_ticks < self.backups.used_until_ticks;
         is_used && !self.log_growth.is_long(PINNED_LOG_TIMES)
     }
@@ -231,10 +228,9 @@ fn gone(what: &str) -> Failure {
 }
 
 /// `SYNC` reads the keys from the memory, because Redis's format needs each collection as a whole.
-#[cfg(feature = "server")]
 impl Node {
-    pub(crate) fn begin_rdb(&mut self, has_keys: bool) -> crate::kv::RdbStream {
+    pub fn begin_rdb(&mut self, has_keys: bool) -> raftkv_kv::RdbStream {
         let now_ms = self.wall_ms();
-        crate::kv::RdbStream::begin(&mut self.machine, has_keys, now_ms)
+        raftkv_kv::RdbStream::begin(&mut self.machine, has_keys, now_ms)
     }
 }

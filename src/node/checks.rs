@@ -1,12 +1,12 @@
 //! Refuses the requests that a node can judge without any other, and finds out what the rest will cost.
 
-use crate::kv::entry::op::Op;
-use crate::kv::{
+use crate::answers::{failure, incomplete};
+use crate::{Node, Origin, Submission, Submitted};
+use raftkv_kv::entry::op::Op;
+use raftkv_kv::{
     BackupRequest, Command, Counts, EntryKind, Failure, FailureCode, FunctionsChange, LeaseRequest,
     NEVER_MS, Needs, NeedsSum, Request, RequestId, STORE_IS_FULL, SettingChange,
 };
-use crate::node::answers::{failure, incomplete};
-use crate::node::{Node, Origin, Submission, Submitted};
 
 /// The copies of a shorter request fit into what is left beside its allowance.
 const SHORT_BYTES_MAX: usize = 512 * 1024;
@@ -79,7 +79,7 @@ impl Node {
     /// The work of the writes that this node has accepted from its clients, and that may cost more than
     /// their bytes tell. The sum wraps around.
     #[inline]
-    pub(crate) fn checked_work(&self) -> u64 {
+    pub fn checked_work(&self) -> u64 {
         self.checked_work
     }
 
@@ -140,7 +140,7 @@ impl Node {
     }
 
     /// What [`Node::request`] would return for a request other than [`Request::Get`].
-    pub(crate) fn expected_answer_bytes(&self, request: &Request) -> usize {
+    pub fn expected_answer_bytes(&self, request: &Request) -> usize {
         self.check(request).map_or(0, |checked| checked.answer_bytes)
     }
 
@@ -209,7 +209,7 @@ impl Node {
 
     /// Refuses a write that needs space if this node's store is beyond its configured limit.
     #[inline]
-    pub(crate) fn check_maxmemory(&self, request: &Request) -> Result<(), Failure> {
+    pub fn check_maxmemory(&self, request: &Request) -> Result<(), Failure> {
         let is_full = self.is_at_maxmemory();
         match request {
             Request::Write { command } if is_full && !self.is_eviction_on() => {
@@ -243,7 +243,7 @@ impl Node {
     }
 
     /// Libraries are small, so only the configured limit counts, which a follower can check too.
-    pub(crate) fn check_space_for_library(&self) -> Result<(), Failure> {
+    pub fn check_space_for_library(&self) -> Result<(), Failure> {
         let is_full = self.is_at_maxmemory();
         if is_full && !self.is_eviction_on() {
             let what = format!("{STORE_IS_FULL}; nothing was done, delete keys");

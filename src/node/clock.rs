@@ -21,7 +21,7 @@ pub(super) struct MissedTicks {
 impl Node {
     /// A tick is due, and so many before it were missed. The caller has read its clock after its
     /// sockets.
-    pub(crate) fn miss_ticks(&mut self, missed: u64) {
+    pub fn miss_ticks(&mut self, missed: u64) {
         let counted = missed.min(self.config.raft.election_ticks_min.into());
         self.now_ticks += counted;
         self.missed_ticks.counted_lately = counted;
@@ -32,7 +32,7 @@ impl Node {
     }
 
     /// The time since this process started, with all missed ticks.
-    pub(crate) fn elapsed_ticks(&self) -> u64 {
+    pub fn elapsed_ticks(&self) -> u64 {
         self.now_ticks + self.missed_ticks.uncounted
     }
 }

@@ -15,8 +15,8 @@
 //! remaining time when it does.
 
 use super::Node;
-use crate::raft::{NodeId, quorum};
-use crate::util::vec_map::VecMap;
+use raftkv_raft::{NodeId, quorum};
+use raftkv_util::vec_map::VecMap;
 
 /// Clocks that differ by no more agree.
 pub(super) const CLOCK_TOLERANCE_MS: i64 = 250;
@@ -28,7 +28,7 @@ const TIME_MS_MAX: u64 = (1 << 48) - 1;
 
 /// A node's answer to the question for its clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ClockReading {
+pub struct ClockReading {
     /// On the steady clock of the node that has asked.
     pub asked_at_ms: u64,
     pub wall_ms: u64,
@@ -141,7 +141,7 @@ impl Node {
     /// Takes this machine's clocks, at the beginning of a turn. Returns whether the other nodes are to
     /// be asked for theirs now.
     #[inline]
-    pub(crate) fn read_clocks(&mut self, wall_ms: u64, steady_ms: u64) -> bool {
+    pub fn read_clocks(&mut self, wall_ms: u64, steady_ms: u64) -> bool {
         let clocks = &mut self.clocks;
         clocks.are_compared = true;
         clocks.steady_ms = signed(steady_ms);
@@ -163,7 +163,7 @@ impl Node {
     /// Brings this node's time up to date, and at a leader that of the log. The caller also does this
     /// between applying entries and taking further requests.
     #[inline]
-    pub(crate) fn keep_time(&mut self) {
+    pub fn keep_time(&mut self) {
         if !self.clocks.is_confirmed {
             self.compare_clocks(0);
         }
@@ -174,23 +174,23 @@ impl Node {
     }
 
     /// Time has passed within a long turn.
-    pub(crate) fn advance_time(&mut self, steady_ms: u64) {
+    pub fn advance_time(&mut self, steady_ms: u64) {
         self.clocks.steady_ms = signed(steady_ms);
         self.wall_ms = self.clocks.time_at(self.clocks.offset());
     }
 
     /// This machine's steady clock, as of this turn.
-    pub(crate) fn steady_ms(&self) -> u64 {
+    pub fn steady_ms(&self) -> u64 {
         self.clocks.steady_ms as u64
     }
 
-    pub(crate) fn clock_reading(&self, asked_at_ms: u64) -> ClockReading {
+    pub fn clock_reading(&self, asked_at_ms: u64) -> ClockReading {
         let clocks = &self.clocks;
         let cluster_ms = clocks.has_time.then_some(self.wall_ms);
         ClockReading { asked_at_ms, wall_ms: clocks.time_at(clocks.own_offset), cluster_ms }
     }
 
-    pub(crate) fn note_clock(&mut self, from: NodeId, reading: ClockReading) {
+    pub fn note_clock(&mut self, from: NodeId, reading: ClockReading) {
         let clocks = &mut self.clocks;
         let (asked_at_ms, now_ms) = (signed(reading.asked_at_ms), clocks.steady_ms);
         if asked_at_ms > now_ms {
@@ -240,12 +240,12 @@ impl Node {
     }
 
     /// What has to be added to this machine's wall clock to get the cluster's time.
-    pub(crate) fn clock_correction_ms(&self) -> i64 {
+    pub fn clock_correction_ms(&self) -> i64 {
         self.clocks.offset() - self.clocks.own_offset
     }
 
     /// By how much the clock of this node or a connected one is certainly ahead of the cluster's time.
-    pub(crate) fn clock_lead_ms(&self, id: NodeId) -> Option<i64> {
+    pub fn clock_lead_ms(&self, id: NodeId) -> Option<i64> {
         if id == self.raft.id() {
             return Some(-self.clock_correction_ms());
         }

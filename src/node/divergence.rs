@@ -5,8 +5,8 @@ use super::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
 use super::audit::Point;
 use super::process_state::ProcessState;
 use super::{Node, NodeMessage, PresumedUntil, TurnOutput};
-use crate::kv::{Answer, FailureCode, Machine};
-use crate::raft::{Index, NodeId, Position, Restored};
+use raftkv_kv::{Answer, FailureCode, Machine};
+use raftkv_raft::{Index, NodeId, Position, Restored};
 use std::fmt;
 
 /// Why a node discards its log and state. It fetches them again, as after damage to the disk.

@@ -14,11 +14,11 @@
 use super::Node;
 use super::log_time::LeaderTime;
 use super::snapshot::entry_at;
-use crate::kv::{
+use raftkv_kv::{
     Command, EXPIRED_PER_ENTRY_MAX, EntryKind, Envelope, NEVER_MS, READ_KEYS_MAX, ReadOp,
     RemoveDue, Request, TimeShift, TimedOp, Times, UsedKey, WriteOp,
 };
-use crate::raft::{Index, Payload, ProposeError};
+use raftkv_raft::{Index, Payload, ProposeError};
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
@@ -51,7 +51,7 @@ pub(super) struct Expirations {
 
 /// The due keys that requests would meet.
 #[derive(Debug, Default)]
-pub(crate) struct DueKeys {
+pub struct DueKeys {
     names: BTreeSet<Rc<[u8]>>,
     /// The names are unknown, or too many.
     needs_sweep: bool,
@@ -91,7 +91,7 @@ impl Node {
 
     /// The time that a leader uses: never earlier than that of the log.
     #[inline]
-    pub(crate) fn now_ms(&self) -> u64 {
+    pub fn now_ms(&self) -> u64 {
         self.wall_ms.max(self.log_time_ms())
     }
 
@@ -176,7 +176,7 @@ impl Node {
 
     /// Whether any key or field is due, or may be after the entries that are not applied yet.
     #[inline]
-    pub(crate) fn has_due_keys(&self) -> bool {
+    pub fn has_due_keys(&self) -> bool {
         let Times { now_ms, next_expiry_ms } = self.times();
         next_expiry_ms <= now_ms && !self.machine.is_expiry_suspended()
     }
@@ -235,7 +235,7 @@ impl Node {
 
     /// At the leader: makes sure that the log removes these keys, as far as they are due. Returns the
     /// entry after which they are gone.
-    pub(crate) fn remove_due(&mut self, due: DueKeys) -> Result<Index, ProposeError> {
+    pub fn remove_due(&mut self, due: DueKeys) -> Result<Index, ProposeError> {
         let (now_ms, (sweep, swept_ms)) = (self.now_ms(), self.expirations.sweep);
         let is_sweeping = sweep > self.machine.applied();
         if is_sweeping && swept_ms >= now_ms {

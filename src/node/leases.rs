@@ -14,12 +14,12 @@
 
 use super::answers::{failure, incomplete};
 use super::{Node, Origin};
-use crate::kv::following::FollowStep;
-use crate::kv::{
+use raftkv_kv::following::FollowStep;
+use raftkv_kv::{
     Answer, Command, EndedLeases, Executed, Failure, FailureCode, Found, FoundLease,
     LEASE_KEYS_MAX, Lease, LeaseChange, LeaseId, LeaseRequest, Load, LoadStep, Outcome,
 };
-use crate::raft::{Index, Payload, Position, number};
+use raftkv_raft::{Index, Payload, Position, number};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 

@@ -15,12 +15,12 @@
 
 use super::Node;
 use super::answers::failure;
-use crate::kv::redis::level_not_agreed;
-use crate::kv::{FLOOR_LEVEL, Failure, FailureCode, FeatureLevel, NEWEST_LEVEL};
-use crate::raft::{Index, Member, Membership, MembershipChange, NodeId};
+use raftkv_kv::redis::level_not_agreed;
+use raftkv_kv::{FLOOR_LEVEL, Failure, FailureCode, FeatureLevel, NEWEST_LEVEL};
+use raftkv_raft::{Index, Member, Membership, MembershipChange, NodeId};
 
 /// Why a follower of the previous release's leader does not serve.
-pub(crate) const BELOW_FLOOR: &str =
+pub const BELOW_FLOOR: &str =
     "the cluster's feature level is too low for this release: run `cltraft member level 13`";
 
 /// The end of the part of the log that the previous release cannot read.
@@ -53,7 +53,7 @@ impl Node {
 
     /// Whether the log or the state has a level at which this release does not serve.
     #[inline]
-    pub(crate) fn is_below_floor(&self) -> bool {
+    pub fn is_below_floor(&self) -> bool {
         is_below(FLOOR_LEVEL, self.raft.membership())
             || is_below(FLOOR_LEVEL, self.machine.membership())
     }
@@ -112,7 +112,7 @@ impl Node {
     /// Refuses a command unless the members have agreed on its level. A follower's log may lack the
     /// agreement, so it leaves the decision to the leader unless it sees an older node.
     #[inline]
-    pub(crate) fn check_agreed_level(&self, level: FeatureLevel) -> Result<(), Failure> {
+    pub fn check_agreed_level(&self, level: FeatureLevel) -> Result<(), Failure> {
         if level <= FLOOR_LEVEL || level <= self.raft.membership().level {
             return Ok(());
         }

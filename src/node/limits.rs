@@ -4,11 +4,11 @@
 
 use super::peers::Peers;
 use super::{Node, Peer};
-use crate::kv::entry::op::Op;
-use crate::kv::{Command, Failure, Limits, Request, TimedOp, Transaction, WriteOp};
-use crate::raft::{Membership, NodeId};
-use crate::util::codec::put_u32;
-use crate::util::vec_map::VecMap;
+use raftkv_kv::entry::op::Op;
+use raftkv_kv::{Command, Failure, Limits, Request, TimedOp, Transaction, WriteOp};
+use raftkv_raft::{Membership, NodeId};
+use raftkv_util::codec::put_u32;
+use raftkv_util::vec_map::VecMap;
 
 /// Limits of values from this length on follow from the memory of their nodes, so they may differ.
 const DERIVED_VALUE_BYTES_MIN: u32 = 12 * 1024 * 1024;

@@ -2,7 +2,7 @@
 //! disk, and at most a minority of the disks should be slow at the same time. So the nodes of a cluster
 //! count in a way that spreads their snapshots.
 
-use crate::raft::{NodeId, number};
+use raftkv_raft::{NodeId, number};
 
 /// The length at which a snapshot is taken.
 const WHOLE: u64 = 1 << 40;
@@ -40,7 +40,7 @@ impl LogGrowth {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::node_id;
+    use raftkv_raft::node_id;
 
     const QUICK: usize = 300;
     const SLOW: usize = 1200;

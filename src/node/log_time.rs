@@ -12,8 +12,8 @@
 
 use super::Node;
 use super::cluster_time::CLOCK_TOLERANCE_MS;
-use crate::kv::TimeShift;
-use crate::raft::Index;
+use raftkv_kv::TimeShift;
+use raftkv_raft::Index;
 
 /// After a shorter step back, the log's time stands still until the clocks have reached it.
 const SHIFT_MS_MIN: u64 = 1000;

@@ -2,22 +2,22 @@
 //! a large count. The leader only says that the write is done. The client's node applies the same entry,
 //! and so it makes the same outcome itself. The long reply of a script is in that entry.
 
-use crate::kv::{Command, Envelope, Outcome, Refusal, Request};
-use crate::raft::Payload;
+use raftkv_kv::{Command, Envelope, Outcome, Refusal, Request};
+use raftkv_raft::Payload;
 
 /// The longest such outcome that a leader sends, in bytes.
-pub(crate) const FORWARDED_OUTCOME_BYTES_MAX: usize = 1024 * 1024;
+pub const FORWARDED_OUTCOME_BYTES_MAX: usize = 1024 * 1024;
 
 /// Whether the leader keeps the outcome of this command to itself.
 #[inline]
-pub(in crate::node) fn is_long(command: &[u8], outcome: &Outcome) -> bool {
+pub(crate) fn is_long(command: &[u8], outcome: &Outcome) -> bool {
     outcome.value_bytes() > FORWARDED_OUTCOME_BYTES_MAX && Command::needs_collections(command)
 }
 
 /// Like `is_long`, but it includes the old values of a typed write whose entry the client's node can
 /// recognise.
 #[inline]
-pub(in crate::node) fn is_left_out(payload: &Payload, outcome: &Outcome) -> bool {
+pub(crate) fn is_left_out(payload: &Payload, outcome: &Outcome) -> bool {
     let is_traced = || matches!(payload, Payload::Command(bytes) if Envelope::of(bytes).is_some());
     outcome.value_bytes() > FORWARDED_OUTCOME_BYTES_MAX
         && (is_long(Envelope::command_in(payload), outcome)
@@ -32,4 +32,4 @@ pub(super) fn sent_bytes(request: &Request, answer_bytes: usize) -> usize {
 }
 
 /// What the leader sends instead. It is also true if the client's node never applies the entry.
-pub(crate) const LEFT_OUT: Outcome = Outcome::Refused(Refusal::AnswerForgotten);
+pub const LEFT_OUT: Outcome = Outcome::Refused(Refusal::AnswerForgotten);

@@ -1,7 +1,7 @@
 //! What a node knows of work that may keep it, or another member, silent for long.
 
 use super::Node;
-use crate::raft::{Index, Message, NodeId};
+use raftkv_raft::{Index, Message, NodeId};
 
 /// Entries with fewer bytes are not remembered.
 const LARGE_ENTRY_BYTES: usize = 1024 * 1024;
@@ -17,17 +17,17 @@ pub(super) struct LargeEntries {
 
 impl Node {
     /// A member has announced that it may be silent for so many ticks.
-    pub(crate) fn excuse_silence(&mut self, peer: NodeId, ticks: u64) {
+    pub fn excuse_silence(&mut self, peer: NodeId, ticks: u64) {
         self.raft.excuse_silence(peer, ticks);
     }
 
     /// A member has said so. If this node took it for the leader, it no longer waits for it.
-    pub(crate) fn peer_does_not_lead(&mut self, peer: NodeId) {
+    pub fn peer_does_not_lead(&mut self, peer: NodeId) {
         self.raft.forget_leader(peer);
     }
 
     /// A member has said that its long turn is over.
-    pub(crate) fn end_excuse(&mut self, peer: NodeId) {
+    pub fn end_excuse(&mut self, peer: NodeId) {
         self.raft.end_excuse(peer);
     }
 
@@ -45,7 +45,7 @@ impl Node {
     }
 
     /// Whether this node works on a long entry that has come since its start.
-    pub(crate) fn is_applying_news(&self) -> bool {
+    pub fn is_applying_news(&self) -> bool {
         let is_busy = self.machine.is_applying() || self.largest_unapplied_bytes() > 0;
         is_busy && self.has_caught_up_once()
     }
@@ -62,7 +62,7 @@ impl Node {
     /// The length of the largest entry that the next flush may write or apply, if it is large. It is 0
     /// without a leader, because then the entry may wait for ever.
     #[inline]
-    pub(crate) fn largest_unapplied_bytes(&self) -> usize {
+    pub fn largest_unapplied_bytes(&self) -> usize {
         let LargeEntries { last, longest_bytes } = self.large_entries;
         let finished = self.machine.applied().min(self.raft.log().durable_index());
         let is_pending = last > finished && self.raft.leader().is_some();
@@ -72,7 +72,7 @@ impl Node {
     /// Whether long requests have to wait, because a large entry needs much of the free memory. That
     /// lasts until a measurement shows what is free after it.
     #[inline]
-    pub(crate) fn is_memory_promised(&self) -> bool {
+    pub fn is_memory_promised(&self) -> bool {
         let LargeEntries { last, longest_bytes } = self.large_entries;
         last > self.measured_index()
             && last <= self.raft.log().last().index

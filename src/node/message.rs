@@ -2,8 +2,8 @@
 
 use super::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
 use super::{Applicant, DiskSpace, Standing, Submission, Ticket};
-use crate::kv::{Answer, FailureCode, Grant, Request};
-use crate::raft::{self, Bytes, Index, Membership, NodeId, Term};
+use raftkv_kv::{Answer, FailureCode, Grant, Request};
+use raftkv_raft::{self as raft, Bytes, Index, Membership, NodeId, Term};
 use std::rc::Rc;
 use std::time::Duration;
 

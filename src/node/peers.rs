@@ -1,9 +1,9 @@
 //! The other nodes to which there is a working connection, and what each has said of itself.
 
 use super::{DiskSpace, SearchState, Standing};
-use crate::kv::{FeatureLevel, Limits};
-use crate::raft::{NodeId, number};
-use crate::util::vec_map::VecMap;
+use raftkv_kv::{FeatureLevel, Limits};
+use raftkv_raft::{NodeId, number};
+use raftkv_util::vec_map::VecMap;
 
 /// Another node, as it introduces itself.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,23 +1,23 @@
 //! Lease reads at a node. `raft/read_lease.rs` has the rules.
 
 use super::{Node, NodeMessage};
-use crate::kv::Request;
-use crate::raft::{NodeId, Term};
+use raftkv_kv::Request;
+use raftkv_raft::{NodeId, Term};
 use std::time::Duration;
 
 impl Node {
-    /// See [`crate::raft::Raft::enable_lease_reads`].
+    /// See [`raftkv_raft::Raft::enable_lease_reads`].
     pub fn enable_lease_reads(&mut self, promise: Duration) {
         self.raft.enable_lease_reads(promise);
     }
 
-    /// See [`crate::raft::Raft::set_clock`].
+    /// See [`raftkv_raft::Raft::set_clock`].
     pub fn set_clock(&mut self, now: Duration) {
         self.raft.set_clock(now);
     }
 
-    /// See [`crate::raft::Raft::share_read_leases`].
-    pub(crate) fn share_read_leases(&mut self, is_shared: bool) {
+    /// See [`raftkv_raft::Raft::share_read_leases`].
+    pub fn share_read_leases(&mut self, is_shared: bool) {
         self.raft.share_read_leases(is_shared);
     }
 
@@ -30,7 +30,7 @@ impl Node {
     /// Whether this follower's applied state, and any later one, may answer a read that has arrived by
     /// now. If so, the read is counted.
     #[inline]
-    pub(crate) fn admit_lease_read(&mut self, read: &Request) -> bool {
+    pub fn admit_lease_read(&mut self, read: &Request) -> bool {
         let is_fresh = self.raft.has_read_lease()
             && !self.raft.is_leader()
             && self.has_state()

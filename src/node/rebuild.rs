@@ -7,11 +7,11 @@
 
 use super::Node;
 use super::peers::Peers;
-use crate::raft::{NodeId, Raft};
+use raftkv_raft::{NodeId, Raft};
 
 /// What a node tells its peers. One that has told nothing counts as `Able`: it has no indexes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum SearchState {
+pub enum SearchState {
     #[default]
     Able = 0,
     /// It starts, stops, or rebuilds while it is needed.
@@ -46,14 +46,14 @@ pub(super) fn lets_others_lead(id: NodeId, raft: &Raft, peers: &Peers) -> bool {
 }
 
 impl Node {
-    pub(crate) fn is_rebuilding(&self) -> bool {
+    pub fn is_rebuilding(&self) -> bool {
         match &self.service.rebuild.awaited {
             Some(names) => !names.is_empty(),
             None => self.has_caught_up_once() && !self.machine.definitions().is_empty(),
         }
     }
 
-    pub(crate) fn stands_back(&self) -> bool {
+    pub fn stands_back(&self) -> bool {
         self.is_rebuilding() && !self.service.rebuild.is_needed
     }
 
@@ -63,24 +63,24 @@ impl Node {
         (will_rebuild || self.stands_back()) && has_able_follower(&self.raft, &self.peers)
     }
 
-    pub(crate) fn peer_stands_back(&self, id: NodeId) -> bool {
+    pub fn peer_stands_back(&self, id: NodeId) -> bool {
         self.peers.search_state(id) == Some(SearchState::StandsBack)
     }
 
     /// Whether an index that is not built waits for more memory.
-    pub(crate) fn has_stuck_builds(&self) -> bool {
+    pub fn has_stuck_builds(&self) -> bool {
         self.has_caught_up_once()
             && !self.machine.has_index_work(self.index_room_bytes())
             && !self.is_reclaiming_memory()
     }
 
-    pub(crate) fn note_search_state(&mut self, from: NodeId, state: SearchState) {
+    pub fn note_search_state(&mut self, from: NodeId, state: SearchState) {
         self.peers.set_search_state(from, state);
     }
 
     /// This node's state, and the peers that do not know it yet. The caller sends it to them. A message
     /// may get lost, so a node with indexes tells it `again` from time to time.
-    pub(crate) fn take_search_news(
+    pub fn take_search_news(
         &mut self,
         is_stopping: bool,
         again: bool,

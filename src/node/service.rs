@@ -7,11 +7,11 @@
 
 use super::Node;
 use super::rebuild::Rebuild;
-use crate::kv::{DEFAULT_USER, Users};
-use crate::raft::Index;
+use raftkv_kv::{DEFAULT_USER, Users};
+use raftkv_raft::Index;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Service {
+pub enum Service {
     /// It has not caught up since its start, or the cluster still lacks the password of its flags or the
     /// floor's level.
     Starting,
@@ -33,7 +33,7 @@ impl Service {
 
 /// When the applied users replace the presumed ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum PresumedUntil {
+pub enum PresumedUntil {
     LogApplied,
     CaughtUp,
     /// The node has caught up, and `default` has a password.
@@ -85,7 +85,7 @@ impl ServiceState {
 
 impl Node {
     #[inline]
-    pub(crate) fn service(&self) -> Service {
+    pub fn service(&self) -> Service {
         match self.service.service {
             Service::Serving if self.is_below_floor() => Service::Starting,
             Service::Serving if self.machine.is_loading_exclusively() => Service::Restoring,
@@ -94,31 +94,31 @@ impl Node {
     }
 
     #[inline]
-    pub(crate) fn is_stalled(&self) -> bool {
+    pub fn is_stalled(&self) -> bool {
         self.service.service == Service::Stalled
     }
 
     /// Whether this node has applied all that was committed before it started. It may lag again later.
-    pub(crate) fn has_caught_up_once(&self) -> bool {
+    pub fn has_caught_up_once(&self) -> bool {
         self.service.backlog.is_none()
     }
 
     /// Whether the cluster serves, as far as this node knows, but this node does not.
-    pub(crate) fn is_loading(&self) -> bool {
+    pub fn is_loading(&self) -> bool {
         !self.service().is_up_to_date() && self.raft.leader().is_some()
     }
 
-    pub(crate) fn awaits_disk_space(&self) -> bool {
+    pub fn awaits_disk_space(&self) -> bool {
         self.service.awaits_disk
     }
 
     /// Whether the time is also over of the requests that came just before the node had stalled.
-    pub(crate) fn has_stalled_for_long(&self) -> bool {
+    pub fn has_stalled_for_long(&self) -> bool {
         self.service.stuck_ticks > 2 * self.config.forward_timeout_ticks
     }
 
     /// The time of the last message that this node has applied or skipped while it started.
-    pub(crate) fn start_published_ms(&self) -> u64 {
+    pub fn start_published_ms(&self) -> u64 {
         self.service.published_ms
     }
 
@@ -137,15 +137,15 @@ impl Node {
 
     /// The users by which this node judges its clients.
     #[inline]
-    pub(crate) fn users(&self) -> &Users {
+    pub fn users(&self) -> &Users {
         self.service.presumed.as_ref().map_or(self.machine.users(), |(users, _)| users)
     }
 
-    pub(crate) fn presume_users(&mut self, users: Users, until: PresumedUntil) {
+    pub fn presume_users(&mut self, users: Users, until: PresumedUntil) {
         self.service.presumed = Some((users, until));
     }
 
-    pub(crate) fn stop_presuming_users(&mut self) {
+    pub fn stop_presuming_users(&mut self) {
         self.service.presumed = None;
         self.note_catch_up();
     }

@@ -5,8 +5,8 @@ use super::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
 use super::backups::PINNED_LOG_TIMES;
 use super::turn::APPLY_ENTRIES_PER_TURN;
 use super::{Node, NodeConfig, NodeMessage};
-use crate::kv::{Answer, FailureCode, FreeBudget, Machine};
-use crate::raft::{Entry, Index, LogRead, NodeId, Position, Raft, SnapshotChunk, SnapshotRead};
+use raftkv_kv::{Answer, FailureCode, FreeBudget, Machine};
+use raftkv_raft::{Entry, Index, LogRead, NodeId, Position, Raft, SnapshotChunk, SnapshotRead};
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 
@@ -62,8 +62,8 @@ impl Node {
         self.raft.snapshot_is_gone(position);
     }
 
-    /// See [`crate::raft::Raft::snapshot_read`].
-    pub(crate) fn snapshot_read(&mut self, read: &SnapshotRead, bytes: usize, is_last: bool) {
+    /// See [`raftkv_raft::Raft::snapshot_read`].
+    pub fn snapshot_read(&mut self, read: &SnapshotRead, bytes: usize, is_last: bool) {
         self.raft.snapshot_read(read, bytes, is_last);
     }
 
@@ -164,7 +164,7 @@ impl Node {
 
     /// Frees the state at once, to make space for that of a leader's snapshot.
     /// [`Node::install_snapshot`] must follow before any other input.
-    pub(crate) fn free_state(&mut self) {
+    pub fn free_state(&mut self) {
         let old = std::mem::take(&mut self.machine);
         self.machine.free_slowly(old);
         self.machine.free_some(FreeBudget::of(usize::MAX, usize::MAX));

@@ -1,8 +1,8 @@
 //! What a client can have a node do, and who waits for the answer.
 
 use super::{Routing, TermTag, Ticket};
-use crate::kv::{LeaseRequest, ReadOp, Request};
-use crate::raft::{Bytes, Index, NodeId};
+use raftkv_kv::{LeaseRequest, ReadOp, Request};
+use raftkv_raft::{Bytes, Index, NodeId};
 use std::rc::Rc;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,7 +94,7 @@ impl Submitted {
 /// Memory of a waiting request besides its own bytes: its place in the maps.
 const REQUEST_BYTES: usize = 256;
 /// What a node keeps for a script besides its call, rounded up: its slots, its job and its results.
-pub(crate) const SCRIPT_STATE_BYTES: u16 = 3072;
+pub const SCRIPT_STATE_BYTES: u16 = 3072;
 /// Memory of each of its keys besides the key's bytes.
 const KEY_BYTES: usize = 32;
 
@@ -125,7 +125,7 @@ pub fn request_bytes(request: &Request) -> usize {
 
 /// [`request_bytes`] of a write whose command has this length.
 #[inline]
-pub(crate) fn write_bytes(command_bytes: usize) -> usize {
+pub fn write_bytes(command_bytes: usize) -> usize {
     REQUEST_BYTES + command_bytes
 }
 

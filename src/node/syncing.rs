@@ -21,8 +21,8 @@ use super::backups::Backups;
 use super::memory::growth::Capacity;
 use super::snapshot::log_in_memory_bytes;
 use super::{Node, NodeConfig};
-use crate::kv::{Envelope, Load, LoadStep, SKIPPED_REVISIONS, needs_disk};
-use crate::raft::{Entry, Index, Payload, Raft, Ready, StretchRules};
+use raftkv_kv::{Envelope, Load, LoadStep, SKIPPED_REVISIONS, needs_disk};
+use raftkv_raft::{Entry, Index, Payload, Raft, Ready, StretchRules};
 use std::time::{Duration, Instant};
 
 /// The most bytes of unsynced entries. It bounds what a start has to skip.
@@ -80,7 +80,7 @@ impl AppendFsync {
 
 /// When this node syncs the writes of Redis's clients, and why.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum SyncPolicy {
+pub enum SyncPolicy {
     EverySecond,
     EverySecondInCluster,
     #[default]
@@ -125,7 +125,7 @@ impl SyncPolicy {
 
 /// What the node needs of the log's tail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TailDemand {
+pub enum TailDemand {
     /// The tail has unsynced entries, or has to tell the next start that this node is unsure.
     Unchanged,
     /// The next write may skip its sync, so a tail that is in use stays so.
@@ -136,7 +136,7 @@ pub(crate) enum TailDemand {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Syncing {
+pub struct Syncing {
     /// `None` until the server sets it. Until then, the node sends no notices about stretches.
     setting: Option<AppendFsync>,
     in_flight: Option<Unsynced>,
@@ -189,40 +189,40 @@ impl Syncing {
     }
 
     #[inline]
-    pub(crate) fn has_unsynced(&self) -> bool {
+    pub fn has_unsynced(&self) -> bool {
         self.in_flight.is_some() || self.waiting.is_some()
     }
 
     /// Whether the batch in flight has unsynced entries, and whether the next one has.
     #[inline]
-    pub(crate) fn unsynced_batches(&self) -> [bool; 2] {
+    pub fn unsynced_batches(&self) -> [bool; 2] {
         [self.in_flight.is_some(), self.waiting.is_some()]
     }
 
     #[inline]
-    pub(crate) fn is_sync_due(&self) -> bool {
+    pub fn is_sync_due(&self) -> bool {
         self.waiting.as_ref().is_some_and(|batch| batch.urgency > Urgency::Young)
     }
 
     #[inline]
-    pub(crate) fn set_appendfsync(&mut self, setting: AppendFsync) {
+    pub fn set_appendfsync(&mut self, setting: AppendFsync) {
         self.setting = Some(setting);
     }
 
     /// The sync of the unsynced entries begins as soon as the disk is free.
-    pub(crate) fn want_sync(&mut self) {
+    pub fn want_sync(&mut self) {
         self.urge(Urgency::Due);
     }
 
     /// Like [`Syncing::want_sync`], but writes wait meanwhile. So a turn will end with nothing unsynced.
-    pub(crate) fn await_sync(&mut self) {
+    pub fn await_sync(&mut self) {
         self.urge(Urgency::Awaited);
     }
 
     /// Call this before and after each flush. Ticks would not do, because long turns miss some. Returns
     /// when the next sync becomes due.
     #[inline]
-    pub(crate) fn time_syncs(&mut self, now: Instant) -> Option<Instant> {
+    pub fn time_syncs(&mut self, now: Instant) -> Option<Instant> {
         let Syncing { in_flight, waiting, .. } = self;
         for batch in in_flight.iter_mut().chain(waiting.iter_mut()) {
             let age = now.saturating_duration_since(*batch.since.get_or_insert(now));
@@ -237,25 +237,25 @@ impl Syncing {
     }
 
     #[inline]
-    pub(crate) fn note_sync_begun(&mut self) {
+    pub fn note_sync_begun(&mut self) {
         assert!(self.in_flight.is_none(), "one batch is in flight at a time");
         self.in_flight = self.waiting.take();
     }
 
     #[inline]
-    pub(crate) fn note_sync_ended(&mut self) {
+    pub fn note_sync_ended(&mut self) {
         self.in_flight = None;
     }
 
     /// A blocking sync has covered both batches.
-    pub(crate) fn note_synced(&mut self) {
+    pub fn note_synced(&mut self) {
         self.in_flight = None;
         self.waiting = None;
     }
 }
 
 /// The decisions about syncs, which depend on the rest of the node.
-pub(crate) struct SyncRules<'a> {
+pub struct SyncRules<'a> {
     syncing: &'a Syncing,
     raft: &'a Raft,
     config: &'a NodeConfig,
@@ -269,7 +269,7 @@ pub(crate) struct SyncRules<'a> {
 
 impl SyncRules<'_> {
     #[inline]
-    pub(crate) fn sync_policy(&self) -> SyncPolicy {
+    pub fn sync_policy(&self) -> SyncPolicy {
         match self.own_sync_policy() {
             SyncPolicy::EverySecond if self.raft.is_in_stretch() => {
                 SyncPolicy::EverySecondInCluster
@@ -281,7 +281,7 @@ impl SyncRules<'_> {
 
     /// What this node would do without other members.
     #[inline]
-    pub(crate) fn own_sync_policy(&self) -> SyncPolicy {
+    pub fn own_sync_policy(&self) -> SyncPolicy {
         if matches!(self.syncing.setting, None | Some(AppendFsync::Always)) || self.is_below_floor {
             SyncPolicy::Always
         } else if self.capacity.is_disk_low() {
@@ -292,12 +292,12 @@ impl SyncRules<'_> {
     }
 
     #[inline]
-    pub(crate) fn commits_from_memory(&self) -> bool {
+    pub fn commits_from_memory(&self) -> bool {
         self.sync_policy().skips_syncs()
     }
 
     /// Whether a write that is proposed now is on the disks of a majority once it has committed.
-    pub(crate) fn syncs_commits(&self) -> bool {
+    pub fn syncs_commits(&self) -> bool {
         !self.own_sync_policy().skips_syncs() && !self.raft.is_in_stretch()
     }
 
@@ -308,7 +308,7 @@ impl SyncRules<'_> {
     /// Whether an answer may show an entry that this node has not synced. If a full disk refuses the
     /// turn, the log syncs its tail instead.
     #[inline]
-    pub(crate) fn may_show_unsynced(&self) -> bool {
+    pub fn may_show_unsynced(&self) -> bool {
         self.syncing.has_unsynced() && !self.awaits_disk
     }
 
@@ -323,7 +323,7 @@ impl SyncRules<'_> {
 
     /// Whether this turn, whose entries have so many `bytes`, may end without a sync.
     #[inline]
-    pub(crate) fn may_skip_sync(&self, ready: &Ready, bytes: usize) -> bool {
+    pub fn may_skip_sync(&self, ready: &Ready, bytes: usize) -> bool {
         if !self.commits_from_memory() {
             return false;
         }
@@ -348,7 +348,7 @@ impl SyncRules<'_> {
     }
 
     #[inline]
-    pub(crate) fn tail_demand(&self) -> TailDemand {
+    pub fn tail_demand(&self) -> TailDemand {
         if self.syncing.has_unsynced() || !self.raft.is_sure() {
             return TailDemand::Unchanged;
         }
@@ -367,29 +367,29 @@ impl SyncRules<'_> {
 
     /// Whether acknowledged writes may have been lost before this process started.
     #[inline]
-    pub(crate) fn may_have_lost_writes(&self) -> bool {
+    pub fn may_have_lost_writes(&self) -> bool {
         self.raft.has_won_unsure() || (!self.raft.is_sure() && self.is_sole_member())
     }
 }
 
 impl Node {
     #[inline]
-    pub(crate) fn syncing(&self) -> &Syncing {
+    pub fn syncing(&self) -> &Syncing {
         &self.syncing
     }
 
     #[inline]
-    pub(crate) fn syncing_mut(&mut self) -> &mut Syncing {
+    pub fn syncing_mut(&mut self) -> &mut Syncing {
         &mut self.syncing
     }
 
     /// What `WAITAOF` may claim in a transaction or a script.
-    pub(crate) fn syncs_commits(&self) -> bool {
+    pub fn syncs_commits(&self) -> bool {
         self.sync_rules().syncs_commits() && !self.keeps_nothing()
     }
 
     #[inline(always)]
-    pub(crate) fn sync_rules(&self) -> SyncRules<'_> {
+    pub fn sync_rules(&self) -> SyncRules<'_> {
         SyncRules {
             syncing: &self.syncing,
             raft: &self.raft,
@@ -410,14 +410,14 @@ impl Node {
     }
 
     /// Like [`Syncing::want_sync`], but a majority syncs too.
-    pub(crate) fn want_sync_of_all(&mut self) {
+    pub fn want_sync_of_all(&mut self) {
         self.syncing.want_sync();
         self.raft.want_barrier();
     }
 
     /// The turn may end without a sync, once the log has a tail.
     #[inline]
-    pub(crate) fn keep_tail_for(&mut self, ready: &Ready) {
+    pub fn keep_tail_for(&mut self, ready: &Ready) {
         if !ready.entries.is_empty() {
             self.syncing.skipped_at_ticks = self.now_ticks;
         }
@@ -425,7 +425,7 @@ impl Node {
 
     /// The turn has ended without a sync.
     #[inline]
-    pub(crate) fn note_unsynced(&mut self, ready: &Ready, bytes: usize) {
+    pub fn note_unsynced(&mut self, ready: &Ready, bytes: usize) {
         if let Some((entry, last)) = ready.entries.first().zip(ready.entries.last()) {
             self.raft.assert_may_stay_unsynced(entry.index, last.index);
             let batch_bytes = self.sync_rules().unsynced_bytes_max() / BATCH_PART;
@@ -441,7 +441,7 @@ impl Node {
 
     /// `has_tail`: the last process has ended while it was allowed to skip syncs.
     #[cold]
-    pub(crate) fn note_start(&mut self, has_tail: bool) {
+    pub fn note_start(&mut self, has_tail: bool) {
         // A membership that allows no stretch was synced, with all before it.
         let members = self.raft.membership();
         let all_vote = members.voter_count() == members.members.len();
@@ -491,10 +491,11 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{LOG_TERM, Routing, testing};
+    use super::super::{Routing, testing};
     use super::*;
-    use crate::kv::{BackupRequest, Command, Machine, Request, WriteOp};
-    use crate::raft::{MembershipChange, RaftConfig, Restored, Waits};
+    use raftkv_kv::LOG_TERM;
+    use raftkv_kv::{BackupRequest, Command, Machine, Request, WriteOp};
+    use raftkv_raft::{MembershipChange, RaftConfig, Restored, Waits};
 
     /// A single node that has not synced its last entry.
     fn unsynced() -> Node {

@@ -1,9 +1,9 @@
 //! A node without a disk or sockets, for unit tests.
 
 use super::{MemoryUsage, Node, NodeConfig, Routing};
-use crate::kv::redis::{Invocation, RedisOp, Writing, row_named};
-use crate::kv::{Command, Limits, Machine, Request};
-use crate::raft::{Index, RaftConfig, Restored, Waits, number};
+use raftkv_kv::redis::{Invocation, RedisOp, Writing, row_named};
+use raftkv_kv::{Command, Limits, Machine, Request};
+use raftkv_raft::{Index, RaftConfig, Restored, Waits, number};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -100,6 +100,6 @@ pub fn add_sorted_sets(node: &mut Node, count: usize) {
 
 /// `line` has the arguments of `FT.CREATE`.
 pub fn create_index(node: &mut Node, line: &str) {
-    let command = crate::kv::IndexChange::creating(line).to_bytes().into();
+    let command = raftkv_kv::IndexChange::creating(line).to_bytes().into();
     node.request(1, Request::Write { command }, Routing::Redirect);
 }

@@ -7,12 +7,12 @@ use super::audit::is_point;
 use super::long_outcomes::{self, LEFT_OUT};
 use super::snapshot::entry_at;
 use super::{Node, NodeMessage, Origin, SyncPolicy, TurnOutput, Unreadable};
-use crate::kv::{
+use raftkv_kv::{
     Command, EntryKind, Envelope, Executed, FreeBudget, KeyEvent, LOOK_AHEAD_KEYS, LoggedMessage,
     Outcome, Progress, check_members,
 };
-use crate::raft::{Distrust, Entry, Index, Message, NodeId, Notice, Payload, Ready, Term, Waits};
-use crate::util::codec::Malformed;
+use raftkv_raft::{Distrust, Entry, Index, Message, NodeId, Notice, Payload, Ready, Term, Waits};
+use raftkv_util::codec::Malformed;
 
 /// Entries applied per turn. The machine's history keeps far more than a turn applies, so a change
 /// stream that was up to date misses nothing.
@@ -139,28 +139,28 @@ impl Node {
     }
 
     /// Messages and answers that have come up since the last call. None of them depends on the disk.
-    pub(crate) fn take_outgoing(&mut self) -> TurnOutput {
+    pub fn take_outgoing(&mut self) -> TurnOutput {
         let messages = std::mem::take(&mut self.messages);
         TurnOutput { messages, answers: std::mem::take(&mut self.answers) }
     }
 
-    /// Sets how much work ([`crate::kv::Needs`]) a turn spends on one large entry. It changes no result.
+    /// Sets how much work ([`raftkv_kv::Needs`]) a turn spends on one large entry. It changes no result.
     pub fn limit_entry_work(&mut self, work_per_turn: u64) {
         self.machine.limit_entry_work(work_per_turn);
     }
 
     /// At the leader: followers learn the commit index in the next flush, and not only at the next tick.
-    pub(crate) fn spread_commit(&mut self) {
+    pub fn spread_commit(&mut self) {
         self.raft.tell_commit_to_all();
     }
 
     /// As [`Node::spread_commit`], for one follower.
-    pub(crate) fn send_commit_to(&mut self, follower: NodeId) {
+    pub fn send_commit_to(&mut self, follower: NodeId) {
         self.raft.tell_commit(follower);
     }
 
-    /// See [`crate::kv::Machine::take_events`].
-    pub(crate) fn take_events(&mut self, keeps_listening: bool) -> Option<Vec<KeyEvent>> {
+    /// See [`raftkv_kv::Machine::take_events`].
+    pub fn take_events(&mut self, keeps_listening: bool) -> Option<Vec<KeyEvent>> {
         let events = self.machine.take_events(keeps_listening);
         self.machine
             .store()
@@ -168,8 +168,8 @@ impl Node {
         events
     }
 
-    /// See [`crate::kv::Machine::take_messages`].
-    pub(crate) fn take_messages(&mut self, keeps_listening: bool) -> Option<Vec<LoggedMessage>> {
+    /// See [`raftkv_kv::Machine::take_messages`].
+    pub fn take_messages(&mut self, keeps_listening: bool) -> Option<Vec<LoggedMessage>> {
         self.machine.take_messages(keeps_listening)
     }
 
@@ -182,7 +182,7 @@ impl Node {
     /// The turn waits for room on the disk, and this node promises nothing. Everything that promises
     /// nothing goes on: the leader serves a follower's clients, and clients learn which requests cannot
     /// be done.
-    pub(crate) fn postpone_flush(&mut self) -> TurnOutput {
+    pub fn postpone_flush(&mut self) -> TurnOutput {
         self.service.awaits_disk = true;
         self.has_backlog = false;
         self.raft.drop_messages();

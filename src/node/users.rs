@@ -11,21 +11,21 @@
 use super::answers::{failure, users_have_changed};
 use super::snapshot::entry_at;
 use super::{Node, Origin, Routing, Submission, Submitted, Ticket};
-use crate::kv::{Command, Envelope, Failure, FailureCode, Grant, Request, User};
-use crate::raft::Index;
+use raftkv_kv::{Command, Envelope, Failure, FailureCode, Grant, Request, User};
+use raftkv_raft::Index;
 
 /// Whether a user may send a request. Only the protocols know what rules mean.
 pub(super) type AclCheck = fn(&User, &Submission) -> bool;
 
 impl Node {
-    pub(crate) fn set_acl_check(&mut self, check: AclCheck) {
+    pub fn set_acl_check(&mut self, check: AclCheck) {
         self.acl_check = check;
     }
 
     /// As [`Node::request`]. `users` is the encoded grant, or the version of the users, that has
     /// allowed the request.
     #[inline]
-    pub(crate) fn request_as(
+    pub fn request_as(
         &mut self,
         users: Index,
         ticket: Ticket,
@@ -56,7 +56,7 @@ impl Node {
     }
 
     /// Whether this node may have had users before its start that it has not applied again.
-    pub(crate) fn may_lack_users(&self) -> bool {
+    pub fn may_lack_users(&self) -> bool {
         !self.has_caught_up_once() && (!self.knows_users() || self.raft.is_damaged())
     }
 
@@ -70,13 +70,13 @@ impl Node {
     }
 
     /// Whether this node leads, and has applied every write that any client has had an answer to.
-    pub(crate) fn has_applied_all_answered(&self) -> bool {
+    pub fn has_applied_all_answered(&self) -> bool {
         let is_applied = |index| index <= self.machine.applied();
         self.term_in_charge().is_some() && self.raft.read_index().is_some_and(is_applied)
     }
 
     /// Whether this node leads, and a follower may have acknowledged a write that changes this read.
-    pub(crate) fn misses_announced(&mut self, read: &Request) -> bool {
+    pub fn misses_announced(&mut self, read: &Request) -> bool {
         self.raft.is_leader()
             && self.reads.conflicts.affect(
                 read,
@@ -87,7 +87,7 @@ impl Node {
     }
 
     /// Like `has_applied_all_answered`, but for the writes that change this read.
-    pub(crate) fn has_applied_all_for(&mut self, read: &Request) -> bool {
+    pub fn has_applied_all_for(&mut self, read: &Request) -> bool {
         match self.raft.read_index() {
             Some(index) => {
                 self.term_in_charge().is_some()
@@ -98,14 +98,14 @@ impl Node {
     }
 
     /// Whether this node is the only member, and leads.
-    pub(crate) fn leads_alone(&self) -> bool {
+    pub fn leads_alone(&self) -> bool {
         self.term_in_charge().is_some()
             && self.raft.membership().members.len() == 1
             && self.raft.membership_is_committed()
     }
 
     /// Whether this node may lack an acknowledged write. A leader may have been deposed without knowing.
-    pub(crate) fn may_lag(&self) -> bool {
+    pub fn may_lag(&self) -> bool {
         self.raft.membership().voter_count() > 1 || !self.has_applied_all_answered()
     }
 

@@ -27,13 +27,13 @@ impl Bytes {
     }
 
     /// The last `length` bytes, in the same block.
-    pub(crate) fn suffix(&self, length: usize) -> Self {
+    pub fn suffix(&self, length: usize) -> Self {
         let Range { start, end } = self.range();
         Bytes::part_of(&self.block, start.max(end.saturating_sub(length))..end)
     }
 
     /// The same bytes as `part`, without a copy, if they lie in this block.
-    pub(crate) fn share(&self, part: &[u8]) -> Option<Self> {
+    pub fn share(&self, part: &[u8]) -> Option<Self> {
         let start = part.as_ptr().addr().checked_sub(self.block.as_ptr().addr())?;
         let end = start + part.len();
         (end <= self.block.len()).then(|| Bytes::part_of(&self.block, start..end))

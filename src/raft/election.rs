@@ -30,7 +30,7 @@ impl Raft {
     }
 
     /// Whether this node declines leadership transfers, and campaigns after all others.
-    pub(crate) fn avoid_leadership(&mut self, avoids: bool) {
+    pub fn avoid_leadership(&mut self, avoids: bool) {
         self.avoids_leadership = avoids;
     }
 
@@ -95,7 +95,7 @@ impl Raft {
     }
 
     /// This peer does not lead. Returns whether this node has followed it.
-    pub(crate) fn forget_leader(&mut self, peer: NodeId) -> bool {
+    pub fn forget_leader(&mut self, peer: NodeId) -> bool {
         let follows = matches!(self.role, RoleState::Follower { leader } if leader == Some(peer));
         if follows {
             self.role = RoleState::Follower { leader: None };

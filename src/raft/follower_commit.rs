@@ -23,17 +23,17 @@ pub(super) struct Announced {
 }
 
 impl Raft {
-    pub(crate) fn is_majority_with(&self, other: NodeId) -> bool {
+    pub fn is_majority_with(&self, other: NodeId) -> bool {
         self.is_majority(|id| id == self.config.id || id == other)
     }
 
     #[inline]
-    pub(crate) fn announced_index(&self) -> Index {
+    pub fn announced_index(&self) -> Index {
         self.announced.index
     }
 
     /// At the leader: lets followers commit the entries up to this one, as far as its own disk has them.
-    pub(crate) fn announce(&mut self, upto: Index) {
+    pub fn announce(&mut self, upto: Index) {
         let index = upto.min(self.log.durable_index());
         if self.read_index().is_none_or(|covered| index <= covered)
             || !self.membership_is_committed()

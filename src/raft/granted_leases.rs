@@ -22,7 +22,7 @@ use super::quorum::majority_index;
 use super::read_lease::{REQUESTS_PER_PROMISE, certain_part};
 use super::role::RoleState;
 use super::{Index, NodeId, Notice, Raft};
-use crate::util::vec_map::VecMap;
+use raftkv_util::vec_map::VecMap;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -169,7 +169,7 @@ impl Raft {
 impl Raft {
     /// Whether this node grants leases when it leads, and asks for one when it follows. It needs
     /// [`Raft::enable_lease_reads`] too.
-    pub(crate) fn share_read_leases(&mut self, is_shared: bool) {
+    pub fn share_read_leases(&mut self, is_shared: bool) {
         if !is_shared {
             self.return_lease();
         }
@@ -178,7 +178,7 @@ impl Raft {
 
     /// Asks the leader for a lease, if it is time.
     #[inline]
-    pub(crate) fn request_lease(&mut self) {
+    pub fn request_lease(&mut self) {
         if let Some((now, length)) = self.promises.shared()
             && let RoleState::Follower { leader: Some(leader) } = self.role
             && now >= self.held_lease.next_request

@@ -14,7 +14,7 @@ use std::fmt;
 /// How often the leader tells one successor before it tries another.
 const TOLD_MAX: u32 = 2;
 /// The priority of a node that reports none.
-pub(crate) const DEFAULT_PRIORITY: u8 = 1;
+pub const DEFAULT_PRIORITY: u8 = 1;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Handover {
@@ -100,13 +100,13 @@ impl Raft {
         matches!(&self.role, RoleState::Leader(leadership) if leadership.handover.is_some())
     }
 
-    pub(crate) fn note_priority(&mut self, follower: NodeId, priority: u8) {
+    pub fn note_priority(&mut self, follower: NodeId, priority: u8) {
         if let RoleState::Leader(leadership) = &mut self.role {
             leadership.progress.entry(follower).and_modify(|peer| peer.priority = priority);
         }
     }
 
-    pub(crate) fn note_unreached(&mut self, follower: NodeId, reported: &[NodeId]) {
+    pub fn note_unreached(&mut self, follower: NodeId, reported: &[NodeId]) {
         let voters = self.other_voters().filter(|id| reported.contains(id)).collect();
         if let RoleState::Leader(leadership) = &mut self.role {
             leadership.progress.entry(follower).and_modify(|peer| peer.unreached = voters);
@@ -115,7 +115,7 @@ impl Raft {
 
     /// Whether this follower reaches every voter that the leader reaches. Either end of a link may
     /// report that it is broken, because older releases report nothing.
-    pub(crate) fn reaches_same_voters(&self, follower: NodeId) -> bool {
+    pub fn reaches_same_voters(&self, follower: NodeId) -> bool {
         let RoleState::Leader(leadership) = &self.role else { return false };
         let misses =
             |from, to| leadership.progress.get(&from).is_some_and(|it| it.unreached.contains(&to));

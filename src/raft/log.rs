@@ -282,7 +282,7 @@ impl Log {
         }
     }
 
-    pub(crate) fn bytes_in_memory(&self) -> usize {
+    pub fn bytes_in_memory(&self) -> usize {
         self.bytes
     }
 
@@ -308,7 +308,7 @@ impl Log {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::Payload;
+    use crate::Payload;
 
     /// The first half has term 1, and the second half term 2.
     fn log_of(entries: Index) -> Log {

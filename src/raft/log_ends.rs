@@ -4,7 +4,7 @@
 //! - If no election can succeed, all survivors name the same one of them for `srvraft recover`.
 
 use super::{NodeId, Notice, Position, Raft, Term};
-use crate::util::vec_map::VecMap;
+use raftkv_util::vec_map::VecMap;
 use std::cmp::Reverse;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,12 +75,12 @@ impl Raft {
         }
     }
 
-    pub(crate) fn is_known_as_damaged(&self, id: NodeId) -> bool {
+    pub fn is_known_as_damaged(&self, id: NodeId) -> bool {
         matches!(self.log_end_of(id), Some(LogEnd::Damaged(_)))
     }
 
     /// Whether this member's snapshot has entries that the log of this node lacks.
-    pub(crate) fn is_damaged_and_ahead(&self, id: NodeId) -> bool {
+    pub fn is_damaged_and_ahead(&self, id: NodeId) -> bool {
         matches!(self.log_end_of(id), Some(LogEnd::Damaged(it)) if !self.has_all_up_to(it))
     }
 
@@ -92,7 +92,7 @@ impl Raft {
 
     /// Of this node and these others, the whole one whose log goes furthest. Among equals it is the
     /// voter with the lowest id. `None`: none is whole, or one of the others has not reported.
-    pub(crate) fn best_survivor(&self, others: impl Iterator<Item = NodeId>) -> Option<NodeId> {
+    pub fn best_survivor(&self, others: impl Iterator<Item = NodeId>) -> Option<NodeId> {
         let ends = others.chain([self.config.id]).map(|id| Some((id, self.log_end_of(id)?)));
         let ends: Vec<_> = ends.collect::<Option<_>>()?;
         let ranks = ends.into_iter().filter_map(|(id, end)| match end {

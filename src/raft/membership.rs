@@ -376,7 +376,7 @@ impl Raft {
     }
 
     /// At the leader: proposes the same members, of which these have new addresses.
-    pub(crate) fn propose_addresses(
+    pub fn propose_addresses(
         &mut self,
         moved: Vec<(NodeId, String)>,
     ) -> Result<Position, ChangeError> {

@@ -44,7 +44,7 @@ pub enum Notice {
 }
 
 impl Raft {
-    pub(crate) fn step_notice(&mut self, from: NodeId, term: Term, notice: Notice) {
+    pub fn step_notice(&mut self, from: NodeId, term: Term, notice: Notice) {
         if !self.knows_member(from) {
             return;
         }
@@ -72,7 +72,7 @@ impl Raft {
     }
 
     #[inline]
-    pub(crate) fn take_notices(&mut self) -> Vec<(NodeId, Term, Notice)> {
+    pub fn take_notices(&mut self) -> Vec<(NodeId, Term, Notice)> {
         std::mem::take(&mut self.notices)
     }
 }

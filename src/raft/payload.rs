@@ -1,7 +1,7 @@
 //! The contents of a log entry as bytes. They are the same on the wire, on disk and in snapshots.
 
-use crate::raft::{Bytes, MEMBERS_MAX, Member, Membership, NodeId, Payload, REMOVED_MAX};
-use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_u8, put_u32, put_u64};
+use crate::{Bytes, MEMBERS_MAX, Member, Membership, NodeId, Payload, REMOVED_MAX};
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_bool, put_u8, put_u32, put_u64};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
@@ -56,7 +56,7 @@ const LEVEL_MARK: NodeId = 0xffff << 48;
 
 /// Moves the last mark from the removed members to the level. A snapshot that an older `cltraft` took
 /// of a newer cluster has two marks, and the second call finds the real level.
-pub(crate) fn take_level_mark(membership: &mut Membership) {
+pub fn take_level_mark(membership: &mut Membership) {
     if let Some(last) = membership.removed.back()
         && let Ok(level @ 1..) = u16::try_from(last ^ LEVEL_MARK)
     {

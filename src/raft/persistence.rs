@@ -58,7 +58,7 @@ impl Raft {
 
     /// A caller that skips syncs reports this before it takes the work of a turn.
     #[inline]
-    pub(crate) fn set_has_unsynced(&mut self, has_unsynced: bool) {
+    pub fn set_has_unsynced(&mut self, has_unsynced: bool) {
         self.persistence.has_unsynced = has_unsynced;
     }
 
@@ -76,13 +76,13 @@ impl Raft {
 
     /// The bytes of entries that wait in memory behind a slow disk.
     #[inline]
-    pub(crate) fn disk_backlog_bytes(&self) -> usize {
+    pub fn disk_backlog_bytes(&self) -> usize {
         self.log.unwritten_bytes()
     }
 
     /// At the leader: whether the other voters commit what this disk lacks. Then they can also elect a
     /// successor without it.
-    pub(crate) fn commits_without_own_disk(&self) -> bool {
+    pub fn commits_without_own_disk(&self) -> bool {
         self.commit_index > self.log.durable_index()
             && self.is_majority(|id| id != self.config.id && self.was_heard_lately(id))
     }

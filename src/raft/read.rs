@@ -23,7 +23,7 @@ use super::{Index, NodeId, Raft, Round, Waits};
 use std::collections::VecDeque;
 
 /// Rounds of reads that a node has in flight. At the limit, further reads wait for one to end.
-pub(crate) const READ_ROUNDS_MAX: usize = 64;
+pub const READ_ROUNDS_MAX: usize = 64;
 
 /// Identifies a read. The caller chooses the number.
 pub type ReadId = u64;
@@ -38,7 +38,7 @@ pub struct ConfirmedRead {
 /// How far a node is with its rounds of reads, for a caller that times them. Later rounds have higher
 /// numbers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct ReadProgress {
+pub struct ReadProgress {
     /// The newest round that has begun, and the newest that was confirmed.
     pub begun: u64,
     pub confirmed: u64,
@@ -128,7 +128,7 @@ impl Raft {
     }
 
     /// Like `read`, but for a read that the caller answers only when the entry at `after` is committed.
-    pub(crate) fn read_after(&mut self, id: ReadId, after: Index) -> bool {
+    pub fn read_after(&mut self, id: ReadId, after: Index) -> bool {
         let RoleState::Leader(Leadership { reads, .. }) = &mut self.role else { return false };
         let after = after.min(self.log.last().index);
         reads.waiting_for =
@@ -146,7 +146,7 @@ impl Raft {
     }
 
     /// `None` if this node does not lead.
-    pub(crate) fn read_progress(&self) -> Option<ReadProgress> {
+    pub fn read_progress(&self) -> Option<ReadProgress> {
         let RoleState::Leader(Leadership { reads, .. }) = &self.role else { return None };
         Some(ReadProgress {
             begun: reads.in_flight.back().map_or(reads.confirmed, |round| round.number),
@@ -164,7 +164,7 @@ impl Raft {
 
     /// At a leader: the first entry of its term.
     #[inline]
-    pub(crate) fn first_own_index(&self) -> Option<Index> {
+    pub fn first_own_index(&self) -> Option<Index> {
         let RoleState::Leader(leadership) = &self.role else { return None };
         Some(leadership.first_index)
     }
@@ -184,7 +184,7 @@ impl Raft {
     }
 
     /// The next turn sends the commit index to this follower, unless it has been told already.
-    pub(crate) fn tell_commit(&mut self, follower: NodeId) {
+    pub fn tell_commit(&mut self, follower: NodeId) {
         if let RoleState::Leader(leadership) = &mut self.role
             && let Some(peer) = leadership.progress.get_mut(&follower)
         {
@@ -193,7 +193,7 @@ impl Raft {
     }
 
     /// As [`Raft::tell_commit`], for every follower.
-    pub(crate) fn tell_commit_to_all(&mut self) {
+    pub fn tell_commit_to_all(&mut self) {
         if let RoleState::Leader(leadership) = &mut self.role {
             leadership.progress.values_mut().for_each(|peer| peer.owe_commit(self.commit_index));
         }

@@ -23,7 +23,7 @@
 
 use super::role::RoleState;
 use super::{ConfirmedRead, Distrust, NodeId, Raft, Term};
-use crate::util::vec_map::VecMap;
+use raftkv_util::vec_map::VecMap;
 use std::time::Duration;
 
 /// The longest promise, and so the time for which a restarted node does not vote. It is part of the
@@ -83,7 +83,7 @@ impl Raft {
     }
 
     #[inline]
-    pub(crate) fn has_lease_reads(&self) -> bool {
+    pub fn has_lease_reads(&self) -> bool {
         self.promises.length.is_some()
     }
 
@@ -99,7 +99,7 @@ impl Raft {
     }
 
     /// This node replaces `before` in the same process.
-    pub(crate) fn keep_promises_of(&mut self, before: &Raft) {
+    pub fn keep_promises_of(&mut self, before: &Raft) {
         self.promises = before.promises;
     }
 
@@ -174,7 +174,7 @@ impl Raft {
     }
 
     /// Confirms all reads that wait, if this node has the lease. So none overtakes an earlier one.
-    pub(crate) fn confirm_reads_by_lease(&mut self) {
+    pub fn confirm_reads_by_lease(&mut self) {
         let (true, RoleState::Leader(leadership)) = (self.has_read_lease(), &mut self.role) else {
             return;
         };

@@ -11,7 +11,7 @@ use super::{AppendOutcome, Entry, Index, Message, NodeId, Payload, Raft, Round, 
 
 /// A longer entry or message counts as this many bytes towards the limit of a queue, so that it does not
 /// make the queue refuse the small ones behind it. Its node has checked that there is memory for it.
-pub(crate) const QUEUED_BYTES_MAX: usize = 4 * 1024 * 1024;
+pub const QUEUED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Why a proposal was not taken. Nothing was appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

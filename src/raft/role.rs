@@ -7,7 +7,7 @@ use super::progress::Progress;
 use super::read::Reads;
 use super::read_lease::ReadLease;
 use super::{Entry, Index, NodeId, Raft, Term};
-use crate::util::vec_map::VecMap;
+use raftkv_util::vec_map::VecMap;
 
 /// The answers to a request for votes, by voter.
 pub type Votes = VecMap<NodeId, bool>;

@@ -100,7 +100,7 @@ impl Raft {
     }
 
     /// The caller has read a chunk of this length, so the next one need not wait for an answer.
-    pub(crate) fn snapshot_read(&mut self, read: &SnapshotRead, bytes: usize, is_last: bool) {
+    pub fn snapshot_read(&mut self, read: &SnapshotRead, bytes: usize, is_last: bool) {
         if let RoleState::Leader(leadership) = &mut self.role
             && let Some(progress) = leadership.progress.get_mut(&read.to)
             && let Pace::Snapshot(transfer) = &mut progress.pace

@@ -33,7 +33,7 @@ const REVIEW_TICKS: u32 = 2;
 
 /// What Raft has to know about commands for this purpose.
 #[derive(Debug)]
-pub(crate) struct StretchRules {
+pub struct StretchRules {
     /// The command that opens a stretch. Within one, it is only a barrier.
     pub marker: Payload,
     /// Whether an entry is a barrier even within a stretch. All nodes must agree on this.
@@ -154,7 +154,7 @@ impl Stretches {
 
 /// Rules 1 and 2.
 impl Raft {
-    pub(crate) fn set_stretch_rules(&mut self, rules: StretchRules) {
+    pub fn set_stretch_rules(&mut self, rules: StretchRules) {
         self.stretches.rules = Some(rules);
     }
 
@@ -164,7 +164,7 @@ impl Raft {
 
     /// Whether this node would skip syncs now. Whatever it says, it may sync more than it must.
     #[inline]
-    pub(crate) fn want_stretch(&mut self, is_wanted: bool) {
+    pub fn want_stretch(&mut self, is_wanted: bool) {
         self.stretches.is_wanted = is_wanted;
         if !is_wanted && self.stretches.is_open {
             self.close_stretch();
@@ -174,17 +174,17 @@ impl Raft {
     /// Whether data at the end of the log may stay unsynced. A node without a leader syncs, so that it
     /// is sure if it fails next.
     #[inline]
-    pub(crate) fn is_in_stretch(&self) -> bool {
+    pub fn is_in_stretch(&self) -> bool {
         self.stretches.is_open && self.leader().is_some()
     }
 
     /// Whether a committed entry may be missing on the disks of a majority.
-    pub(crate) fn awaits_barrier(&self, index: Index) -> bool {
+    pub fn awaits_barrier(&self, index: Index) -> bool {
         self.stretches.run_with(index).is_some()
     }
 
     /// Makes a majority sync the present end of the log, if it may not have.
-    pub(crate) fn want_barrier(&mut self) {
+    pub fn want_barrier(&mut self) {
         if !self.stretches.is_open || !self.awaits_barrier(self.log.last().index) {
             return;
         }
@@ -198,7 +198,7 @@ impl Raft {
     }
 
     /// At the leader: opens a stretch, if that is safe.
-    pub(crate) fn open_stretch(&mut self) {
+    pub fn open_stretch(&mut self) {
         let membership = self.membership();
         if membership.voter_count() == membership.members.len() && self.membership_is_committed() {
             self.append_marker();
@@ -241,7 +241,7 @@ impl Raft {
 
     /// Rule 1. These entries are about to be acknowledged without a sync.
     #[inline]
-    pub(crate) fn assert_may_stay_unsynced(&self, first: Index, last: Index) {
+    pub fn assert_may_stay_unsynced(&self, first: Index, last: Index) {
         assert!(self.is_sure(), "an unsure node syncs, so that its next barrier makes it sure");
         assert!(
             self.stretches.run_with(first).is_some_and(|run| last < run.end)
@@ -317,7 +317,7 @@ impl Raft {
 /// Rule 3.
 impl Raft {
     /// The last process may have had unsynced entries. Call this before the first input.
-    pub(crate) fn become_unsure(&mut self) {
+    pub fn become_unsure(&mut self) {
         self.stretches.certainty = Certainty::Unsure;
     }
 
@@ -328,7 +328,7 @@ impl Raft {
     }
 
     /// Whether this process has begun a term that may lack committed entries.
-    pub(crate) fn has_won_unsure(&self) -> bool {
+    pub fn has_won_unsure(&self) -> bool {
         self.stretches.has_won_unsure
     }
 
@@ -363,12 +363,12 @@ impl Raft {
 
     /// Whether this candidate needs more than a majority.
     #[inline]
-    pub(crate) fn awaits_all_voters(&self) -> bool {
+    pub fn awaits_all_voters(&self) -> bool {
         matches!(self.role, RoleState::Candidate { .. }) && !self.is_vouched_for()
     }
 
     /// This voter is back, but empty or damaged. So it knows of no entry that this log lacks.
-    pub(crate) fn note_voter_without_data(&mut self, voter: NodeId) {
+    pub fn note_voter_without_data(&mut self, voter: NodeId) {
         if self.awaits_all_voters() && !self.stretches.without_data.contains(&voter) {
             self.stretches.without_data.push(voter);
             self.count_vote(voter, false);

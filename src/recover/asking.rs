@@ -5,15 +5,15 @@
 //! needs none of them, and older releases answer too. A forged answer can only prevent a recovery.
 
 use super::RecoverError;
-use crate::config::parse_host_port;
-use crate::net::{ResolverConfig, resolve_blocking};
-use crate::node::Standing;
-use crate::protocol::binary::frame::{self, FrameStep, MAGIC};
-use crate::protocol::binary::hello::{
+use raftkv_config::parse_host_port;
+use raftkv_net::{ResolverConfig, resolve_blocking};
+use raftkv_node::Standing;
+use raftkv_protocol::binary::frame::{self, FrameStep, MAGIC};
+use raftkv_protocol::binary::hello::{
     HELLO_BYTES_MAX, Hello, HelloReply, RefusedCode, Speaker, VERSION_MAX, VERSION_MIN,
 };
-use crate::raft::{Membership, node_id, quorum};
-use crate::wal::Identity;
+use raftkv_raft::{Membership, node_id, quorum};
+use raftkv_wal::Identity;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};

@@ -14,10 +14,10 @@ const SUPERSEDED: &str = "recover.superseded";
 const DIVERGED: &str = "recover.diverged";
 const UNFINISHED: &str = "recover.superseded.tmp";
 /// Stands for the name in an empty file, which a crash of release 0.8.0 may have left.
-pub(crate) const UNKNOWN_MEMBER: &str = "another member";
+pub const UNKNOWN_MEMBER: &str = "another member";
 
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub(crate) struct Record {
+pub struct Record {
     /// The members at whose addresses a recovered cluster has answered. Empty: there is no file.
     pub recovered: BTreeSet<String>,
     /// The node's own cluster has committed an entry since.

@@ -12,10 +12,10 @@
 //! A request that nobody accepted has no effect on a start, however old it is.
 
 use super::{alone, superseded};
-use crate::config::{Config, RecoverRequest, cluster_id};
-use crate::net::ResolverConfig;
-use crate::raft::Raft;
-use crate::util::sorting;
+use raftkv_config::{Config, RecoverRequest, cluster_id};
+use raftkv_net::ResolverConfig;
+use raftkv_raft::Raft;
+use raftkv_util::sorting;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! A node that leaves its cluster for good gives up its folder too.
 
 use super::Replica;
-use crate::wal::{Disk, WalError};
+use raftkv_wal::{Disk, WalError};
 
 impl<D: Disk> Replica<D> {
     /// The node is told to stop. If an operator has asked for it in the data folder, the node begins to
@@ -19,7 +19,7 @@ impl<D: Disk> Replica<D> {
     }
 
     /// As [`Replica::leave_if_wanted`], but the caller says when the node asks for its removal.
-    pub(crate) fn accept_leave(&mut self) -> Result<bool, WalError> {
+    pub fn accept_leave(&mut self) -> Result<bool, WalError> {
         self.wal.accept_leave()
     }
 

@@ -6,13 +6,13 @@
 //! is known to be committed.
 
 use super::Replica;
-use crate::kv::{Command, DEFAULT_USER, EntryKind, Envelope, PasswordHash, Users};
-use crate::node::REREAD_BYTES;
-use crate::raft::{Entry, Index, Position};
-use crate::wal::{Disk, WalError};
+use raftkv_kv::{Command, DEFAULT_USER, EntryKind, Envelope, PasswordHash, Users};
+use raftkv_node::REREAD_BYTES;
+use raftkv_raft::{Entry, Index, Position};
+use raftkv_wal::{Disk, WalError};
 use std::collections::BTreeSet;
 
-pub(crate) struct LoggedUsers {
+pub struct LoggedUsers {
     pub users: Users,
     /// The users after the entry `committed_at`, if a later entry changes them.
     committed: Option<Users>,
@@ -53,7 +53,7 @@ impl LoggedUsers {
 impl<D: Disk> Replica<D> {
     /// `None` if the node has no cluster, or lacks a part of its log. An entry that cannot be read is
     /// reported when it is applied.
-    pub(crate) fn logged_users(&self) -> Option<LoggedUsers> {
+    pub fn logged_users(&self) -> Option<LoggedUsers> {
         let (machine, raft) = (self.node.machine(), self.node.raft());
         if raft.is_damaged() || raft.membership().is_empty() {
             return None;
@@ -90,7 +90,7 @@ impl<D: Disk> Replica<D> {
     }
 
     /// Tells the next process that this applied entry is committed.
-    pub(crate) fn note_committed_users(&mut self, index: Index) -> Result<(), WalError> {
+    pub fn note_committed_users(&mut self, index: Index) -> Result<(), WalError> {
         let raft = self.node.raft();
         // Otherwise a snapshot has the users.
         let Some(term) = raft.log().term_at(index) else { return Ok(()) };

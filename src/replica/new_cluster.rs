@@ -1,10 +1,10 @@
 //! The state of one cluster as the beginning of another: what `srvraft recover` and
 //! `cltraft restore --data-dir` share.
 
-use crate::kv::Machine;
-use crate::node::SNAPSHOT_PIECE_BYTES;
-use crate::raft::{Index, Position};
-use crate::wal::{Disk, SnapshotKind, Wal, WalError};
+use raftkv_kv::Machine;
+use raftkv_node::SNAPSHOT_PIECE_BYTES;
+use raftkv_raft::{Index, Position};
+use raftkv_wal::{Disk, SnapshotKind, Wal, WalError};
 
 /// The distance from the newest entry of the old cluster that a node or a backup has to the beginning of
 /// the new log. The old cluster may have gone on, but not that far.

@@ -2,11 +2,12 @@
 //! files that it keeps for `--undo-time`. Every node answers, and remembers nothing about the reader.
 
 use super::Replica;
-use crate::node::{BackupBytes, BackupRead, LOG_PIECE_BYTES, PAST_LOG_TERM, PAST_TERM_FLAG};
-use crate::raft::payload::put_payload;
-use crate::raft::{Entry, Index, Position};
-use crate::util::codec::{put_bool, put_sized, put_u64};
-use crate::wal::Disk;
+use raftkv_kv::{PAST_LOG_TERM, PAST_TERM_FLAG};
+use raftkv_node::{BackupBytes, BackupRead, LOG_PIECE_BYTES};
+use raftkv_raft::payload::put_payload;
+use raftkv_raft::{Entry, Index, Position};
+use raftkv_util::codec::{put_bool, put_sized, put_u64};
+use raftkv_wal::Disk;
 
 impl<D: Disk> Replica<D> {
     /// wire-protocol.md has the requests and the answers.

@@ -2,9 +2,9 @@
 //! of the log. `node/syncing.rs` decides which, and says why that is safe.
 
 use super::Replica;
-use crate::node::TailDemand;
-use crate::raft::Ready;
-use crate::wal::{Disk, WalError};
+use raftkv_node::TailDemand;
+use raftkv_raft::Ready;
+use raftkv_wal::{Disk, WalError};
 
 /// A `Ready` that the log has taken, and that is not durable yet.
 pub(super) struct Outstanding {
@@ -133,8 +133,7 @@ impl<D: Disk> Replica<D> {
     }
 
     /// The process is about to exit. On a full disk the tail stays, as after a kill.
-    #[cfg(feature = "server")]
-    pub(crate) fn sync_for_exit(&mut self) -> Result<(), WalError> {
+    pub fn sync_for_exit(&mut self) -> Result<(), WalError> {
         if !self.wal.has_tail_files() {
             return Ok(());
         }

@@ -7,8 +7,8 @@
 //! They then stay for `--undo-time` like any others (`wal/undo.rs`).
 
 use super::Replica;
-use crate::raft::Index;
-use crate::wal::{Disk, WalError};
+use raftkv_raft::Index;
+use raftkv_wal::{Disk, WalError};
 use std::time::Duration;
 
 const CHECKS_PER_UNDO_TIME: u32 = 4;

@@ -2,10 +2,11 @@
 //! for this node itself when it starts.
 
 use super::Replica;
-use crate::kv::{Loader, Machine};
-use crate::node::{BackupBytes, BackupRead, LOG_PIECE_BYTES, LOG_TERM, NodeMessage, REREAD_BYTES};
-use crate::raft::{LogRead, Message, NodeId, SnapshotRead};
-use crate::wal::{Disk, SnapshotFile, Wal, WalError};
+use raftkv_kv::LOG_TERM;
+use raftkv_kv::{Loader, Machine};
+use raftkv_node::{BackupBytes, BackupRead, LOG_PIECE_BYTES, NodeMessage, REREAD_BYTES};
+use raftkv_raft::{LogRead, Message, NodeId, SnapshotRead};
+use raftkv_wal::{Disk, SnapshotFile, Wal, WalError};
 
 /// The most bytes of a snapshot that are read for a client at once.
 const BACKUP_PIECE_BYTES_MAX: usize = 256 * 1024;
@@ -99,7 +100,7 @@ impl<D: Disk> Replica<D> {
                 self.node.log_read_for_archiver(ticket, offset, &entries);
                 continue;
             }
-            if position.term >= crate::node::PAST_TERM_FLAG {
+            if position.term >= raftkv_kv::PAST_TERM_FLAG {
                 let bytes = self.read_past(read, bytes_max);
                 self.node.backup_read(ticket, read, bytes);
                 continue;
@@ -130,7 +131,7 @@ impl<D: Disk> Replica<D> {
 }
 
 /// Reads the state from a snapshot file, piece by piece.
-pub(crate) fn load<D: Disk>(
+pub fn load<D: Disk>(
     wal: &mut Wal<D>,
     file: &SnapshotFile,
     piece_bytes: usize,
@@ -144,7 +145,7 @@ pub(crate) fn load<D: Disk>(
         let whole_bytes = loader.stored_bytes() as u128 * u128::from(file.payload_bytes)
             / u128::from(offset.max(1));
         if let Some(limit) = loader.memory_limit {
-            crate::node::check_data_fit(loader.stored_bytes(), whole_bytes as usize, limit)
+            raftkv_node::check_data_fit(loader.stored_bytes(), whole_bytes as usize, limit)
                 .map_err(|why| WalError::Io {
                     operation: "load",
                     path: "the snapshot".into(),

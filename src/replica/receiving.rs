@@ -6,9 +6,9 @@
 
 use super::taking::RETRY_TICKS;
 use super::{Replica, load};
-use crate::kv::{Loader, Machine};
-use crate::raft::{Distrust, Position, SnapshotChunk, Term};
-use crate::wal::{Disk, SnapshotFile, SnapshotKind, WalError};
+use raftkv_kv::{Loader, Machine};
+use raftkv_raft::{Distrust, Position, SnapshotChunk, Term};
+use raftkv_wal::{Disk, SnapshotFile, SnapshotKind, WalError};
 
 /// The most pieces that wait behind a gap. The leader sends further ones again.
 const EARLY_PIECES_MAX: usize = 256;

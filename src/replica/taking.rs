@@ -6,8 +6,8 @@
 //! two snapshots, and then refuses writes that make the state larger.
 
 use super::{Replica, Room};
-use crate::raft::Position;
-use crate::wal::{BLOCK_BYTES, Disk, SnapshotKind, UndoLimits, WalError};
+use raftkv_raft::Position;
+use raftkv_wal::{BLOCK_BYTES, Disk, SnapshotKind, UndoLimits, WalError};
 
 /// Turns between two attempts to make the reserve on a full disk again.
 const FILL_RESERVE_TURNS: u64 = 64;
@@ -227,8 +227,7 @@ impl<D: Disk> Replica<D> {
     // The room on the disk.
 
     /// Keeps the files that the log no longer needs for this long.
-    #[cfg(feature = "server")]
-    pub(crate) fn keep_for_undo(&mut self, time: std::time::Duration) {
+    pub fn keep_for_undo(&mut self, time: std::time::Duration) {
         self.undo_time = Some(time);
     }
 
@@ -358,8 +357,7 @@ impl<D: Disk> Replica<D> {
 
     /// Frees some of what the node can do without, for another file on its disk. Returns whether a
     /// further call would free more.
-    #[cfg(feature = "server")]
-    pub(crate) fn free_space(&mut self) -> Result<bool, WalError> {
+    pub fn free_space(&mut self) -> Result<bool, WalError> {
         if self.wal.is_freeing() {
             return self.wal.free_some().map(|()| true);
         }

@@ -5,14 +5,14 @@
 //! [`Pulse`] at short intervals, with which the server tells the other members that it still works.
 
 use super::memory::MemoryBudget;
-use crate::host;
+use raftkv_host as host;
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 pub const TOO_LONG: &str = "the script takes too long";
 
 /// The time before the first pulse, and between two.
-pub(crate) const PULSE_EVERY: Duration = Duration::from_millis(25);
+pub const PULSE_EVERY: Duration = Duration::from_millis(25);
 /// The silence that a pulse announces at least. It covers steps that cannot be interrupted, such as a
 /// collection of garbage.
 const SILENCE_MIN: Duration = Duration::from_millis(500);
@@ -25,7 +25,7 @@ const SLOW_BYTES_PER_MS: usize = 64 * 1024;
 const FAST_BYTES_PER_MS: usize = 4 * 1024 * 1024;
 
 /// It gets the time for which the node may be silent from now on.
-pub(crate) type Pulse<'a> = &'a dyn Fn(Duration);
+pub type Pulse<'a> = &'a dyn Fn(Duration);
 
 #[derive(Debug)]
 pub struct Clock {

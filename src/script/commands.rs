@@ -1,18 +1,18 @@
 //! The commands of one script: from their words to operations on the scratch, and to their replies.
 
 use super::scratch::{NOT_ALLOWED, OOM, Scratch};
-use crate::kv::redis::{Db, Invocation, Keyspace, RedisOp};
-use crate::kv::{Command, Functions, ReadOp, Request, StepOutcome, TransactionStep, WriteOp};
-use crate::protocol::acl::{ACL_HELP, AclQuery};
-use crate::protocol::redis::resp::{
+use raftkv_kv::redis::{Db, Invocation, Keyspace, RedisOp};
+use raftkv_kv::{Command, Functions, ReadOp, Request, StepOutcome, TransactionStep, WriteOp};
+use raftkv_protocol::acl::{ACL_HELP, AclQuery};
+use raftkv_protocol::redis::resp::{
     Version, error_reply, put_array, put_bulk, put_integer, put_lines, put_null, put_simple,
 };
-use crate::protocol::redis::{
+use raftkv_protocol::redis::{
     self, Action, Admin, Call, Flag, Format, Local, PubSubQuery, Published, Scope, Shape,
     put_synced,
 };
 
-pub(crate) const UNKNOWN_COMMAND: &str = "ERR Unknown Redis command called from script";
+pub const UNKNOWN_COMMAND: &str = "ERR Unknown Redis command called from script";
 const WRONG_NUMBER: &str = "ERR Wrong number of args calling Redis command from script";
 
 /// Most replies need no more, in bytes.
@@ -32,7 +32,7 @@ pub trait CallHost {
     fn observe(&mut self, _: &Call<'_>, _: Db) {}
     /// The setting `databases`.
     fn databases(&self) -> usize {
-        crate::kv::redis::USUAL_DATABASES
+        raftkv_kv::redis::USUAL_DATABASES
     }
     /// The libraries for `FCALL`.
     fn functions(&self) -> Option<&Functions> {
@@ -94,7 +94,7 @@ impl Commands<'_, '_> {
         self.host.permit(&call, self.db)?;
         self.host.observe(&call, self.db);
         if call.is_allowed_in_scripts() && call.names_database_from(|| self.host.databases()) {
-            return Err(crate::kv::redis::DB_OUT_OF_RANGE.to_owned());
+            return Err(raftkv_kv::redis::DB_OUT_OF_RANGE.to_owned());
         }
         if call.is_only_logged() && call.is_allowed_in_scripts() {
             return self.execute_logged(&call, version);

@@ -13,14 +13,14 @@ use super::native::Call;
 use super::scratch::Scratch;
 use super::shebang::{self, Declared};
 use super::stack::{self, Error, Table, Value};
-use crate::kv::{
+use raftkv_kv::{
     FUNCTION_FLAGS, FUNCTIONS_MAX, Function, Functions, LIBRARIES_BYTES_MAX, Library,
     is_function_name, too_many_functions,
 };
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-pub(crate) const NO_FUNCTION: &str = "ERR Function not found";
+pub const NO_FUNCTION: &str = "ERR Function not found";
 /// Redis has this text for the names of functions too.
 pub(super) const BAD_NAME: &str = "ERR Library names can only contain letters, numbers, or \
     underscores(_) and must be at least one character long";
@@ -175,7 +175,7 @@ impl Registered {
 
 impl Scripts {
     /// Runs these libraries to learn their functions, and keeps nothing. The error is the reply.
-    pub(crate) fn examine_libraries(
+    pub fn examine_libraries(
         &mut self,
         codes: Vec<Vec<u8>>,
         loading: &Loading<'_>,
@@ -208,17 +208,17 @@ impl Scripts {
     }
 
     /// The variables of all libraries start over.
-    pub(crate) fn reset_libraries(&mut self) {
+    pub fn reset_libraries(&mut self) {
         self.libraries.clear();
     }
 
     /// The same for the library of the function with this name in lower case.
-    pub(crate) fn reset_library_of(&mut self, name: &str) {
+    pub fn reset_library_of(&mut self, name: &str) {
         self.libraries.retain(|_, compiled| !compiled.callbacks.contains_key(name));
     }
 
     /// Frees the compiled libraries that the state no longer has.
-    pub(crate) fn drop_removed_libraries(&mut self, functions: &Functions) {
+    pub fn drop_removed_libraries(&mut self, functions: &Functions) {
         let count = self.libraries.len();
         self.libraries.retain(|_, compiled| functions.has(&compiled.library));
         if self.libraries.len() < count {

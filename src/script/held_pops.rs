@@ -4,14 +4,14 @@
 
 use super::commands::Commands;
 use super::scratch::Scratch;
-use crate::kv::entry::op::{Op, Ops, Step};
-use crate::kv::redis::{Invocation, RedisOp, Row, Writing, row_named};
-use crate::kv::{ReadOp, StepBuffer, TransactionStep, parse_integer};
-use crate::protocol::redis::Call;
-use crate::protocol::redis::resp::put_integer;
+use raftkv_kv::entry::op::{Op, Ops, Step};
+use raftkv_kv::redis::{Invocation, RedisOp, Row, Writing, row_named};
+use raftkv_kv::{ReadOp, StepBuffer, TransactionStep, parse_integer};
+use raftkv_protocol::redis::Call;
+use raftkv_protocol::redis::resp::put_integer;
 
 /// The protected key of a script.
-pub(crate) struct ScriptHold<'a> {
+pub struct ScriptHold<'a> {
     key: &'a [u8],
     /// The [`Invocation::holder`] for what the script takes from it.
     holder: Vec<u8>,

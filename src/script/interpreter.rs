@@ -13,7 +13,7 @@ use super::replies::{ReplyWriter, take_line};
 use super::scratch::Setting;
 use super::stack::{self, Error, Lua, Stack, Value};
 use super::{Arguments, SCRIPT_MEMORY_MAX, Script, values};
-use crate::protocol::redis::resp::{Version, error_reply, is_error, put_error};
+use raftkv_protocol::redis::resp::{Version, error_reply, is_error, put_error};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 

@@ -101,7 +101,7 @@ impl Drop for Kept {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::script::stack::Lua;
+    use crate::stack::Lua;
 
     #[test]
     fn a_value_that_is_kept_near_the_limit_of_memory_hides_no_other() {

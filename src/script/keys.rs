@@ -6,15 +6,15 @@ use super::Unapplied;
 use super::census::Census;
 use super::clock::Clock;
 use super::places::Places;
-use crate::kv::ScriptGrowth;
-use crate::kv::collections::Type;
-use crate::kv::entry::op::Op;
-use crate::kv::redis::{Db, Keyspace, Sees, WOULD_WRITE};
-use crate::kv::{
+use raftkv_kv::ScriptGrowth;
+use raftkv_kv::collections::Type;
+use raftkv_kv::entry::op::Op;
+use raftkv_kv::redis::{Db, Keyspace, Sees, WOULD_WRITE};
+use raftkv_kv::{
     Budget, Failure, Found, Held, ITEM_BYTES, Item, Key, Range, ReadOp, Stay, Store, Value,
     WrittenKey, merged,
 };
-use crate::raft::Index;
+use raftkv_raft::Index;
 use std::cell::{OnceCell, RefCell, RefMut};
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -52,7 +52,7 @@ pub enum KnownKeys<'a> {
 
 /// A key that was used.
 #[derive(Debug)]
-pub(crate) struct Seen {
+pub struct Seen {
     pub db: Db,
     pub key: Key,
     /// The index of its last change before the script; 0 if it did not exist.
@@ -569,7 +569,7 @@ impl Seen {
 }
 
 /// The scratch no longer has what the key holds.
-pub(crate) fn written_key(db: Db, key: Key, held: Held) -> WrittenKey {
+pub fn written_key(db: Db, key: Key, held: Held) -> WrittenKey {
     let own_bytes = match &held {
         Held::Slot(slot) if slot.collection.is_tree() => slot.collection.unshared_bytes(),
         _ => bytes_of(&key, &held),
@@ -622,7 +622,7 @@ impl Keyspace for Keys<'_> {
         false
     }
 
-    fn agreed_level(&self) -> crate::kv::FeatureLevel {
+    fn agreed_level(&self) -> raftkv_kv::FeatureLevel {
         if let KnownKeys::All { store, .. } = self.known { store.agreed_level() } else { 0 }
     }
 }

@@ -8,10 +8,10 @@ use super::native::{Call, script_line};
 use super::numbers::unsigned_in_base;
 use super::stack::{Error, Host, Result, Stack, Value};
 use super::{format, json, msgpack, strings, structs, tables};
-use crate::host::cpu_time;
-use crate::kv::hex;
-use crate::protocol::redis::REDIS_VERSION;
-use crate::protocol::redis::resp::Version;
+use raftkv_host::cpu_time;
+use raftkv_kv::hex;
+use raftkv_protocol::redis::REDIS_VERSION;
+use raftkv_protocol::redis::resp::Version;
 use ring::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, digest};
 use std::cell::Cell;
 

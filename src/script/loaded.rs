@@ -5,7 +5,7 @@
 //! node that has missed a flush cannot bring old scripts back.
 
 use super::{Loading, Script, Scripts};
-use crate::protocol::binary::message::{Finding, LoadedScript};
+use raftkv_protocol::binary::message::{Finding, LoadedScript};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -28,13 +28,13 @@ pub(super) struct Loaded {
 
 impl Scripts {
     /// Whether a client may load this script while the node has so much memory free.
-    pub(crate) fn may_keep(&self, script: &Script, free_bytes: usize) -> bool {
+    pub fn may_keep(&self, script: &Script, free_bytes: usize) -> bool {
         let bytes = self.loaded.bytes + SCRIPT_BYTES + script.text.len();
         bytes <= free_bytes.max(LOADED_BYTES_MIN) || self.loaded.by_hash.contains_key(&script.hash)
     }
 
     /// Keeps a script until the next flush.
-    pub(crate) fn keep(&mut self, script: &Rc<Script>) {
+    pub fn keep(&mut self, script: &Rc<Script>) {
         let Loaded { by_hash, in_order, bytes, .. } = &mut self.loaded;
         by_hash.entry(script.hash.clone()).or_insert_with(|| {
             *bytes += SCRIPT_BYTES + script.text.len();
@@ -44,14 +44,14 @@ impl Scripts {
     }
 
     /// Forgets all scripts, also those that came from a node whose clock is ahead.
-    pub(crate) fn flush_everywhere(&mut self, now_ms: u64) {
+    pub fn flush_everywhere(&mut self, now_ms: u64) {
         let flushed_at_ms = now_ms.max(self.loaded.flushed_at_ms.saturating_add(1));
         self.flush();
         self.loaded.flushed_at_ms = flushed_at_ms;
     }
 
     /// Takes in what another node knows.
-    pub(crate) fn adopt(&mut self, LoadedScript { flushed_at_ms, text }: LoadedScript<'_>) {
+    pub fn adopt(&mut self, LoadedScript { flushed_at_ms, text }: LoadedScript<'_>) {
         if flushed_at_ms > self.loaded.flushed_at_ms {
             self.flush_everywhere(flushed_at_ms);
         }
@@ -62,7 +62,7 @@ impl Scripts {
 
     /// The scripts that another member asks for, as far as they fit into `bytes_max`.
     #[cold]
-    pub(crate) fn texts_of(&self, hashes: &[Vec<u8>], bytes_max: usize) -> Finding {
+    pub fn texts_of(&self, hashes: &[Vec<u8>], bytes_max: usize) -> Finding {
         let (mut texts, mut bytes) = (Vec::new(), 0);
         for (place, hash) in hashes.iter().enumerate() {
             if let Some(script) = self.find(&String::from_utf8_lossy(hash))
@@ -78,12 +78,7 @@ impl Scripts {
 
     /// Takes in the result of [`Scripts::texts_of`], unless its sender has missed a flush.
     #[cold]
-    pub(crate) fn adopt_texts(
-        &mut self,
-        flushed_at_ms: u64,
-        texts: &[Vec<u8>],
-        loading: &Loading<'_>,
-    ) {
+    pub fn adopt_texts(&mut self, flushed_at_ms: u64, texts: &[Vec<u8>], loading: &Loading<'_>) {
         self.adopt(LoadedScript { flushed_at_ms, text: None });
         if flushed_at_ms == self.loaded.flushed_at_ms {
             for text in texts {
@@ -94,7 +89,7 @@ impl Scripts {
     }
 
     /// What to tell a node next that knows this flush, and so many of its scripts.
-    pub(crate) fn news_after(&self, (flush, count): (u64, usize)) -> Option<LoadedScript<'_>> {
+    pub fn news_after(&self, (flush, count): (u64, usize)) -> Option<LoadedScript<'_>> {
         let Loaded { flushed_at_ms, ref in_order, .. } = self.loaded;
         let text = match flush == flushed_at_ms {
             true => Some(in_order.get(count)?.text()),

@@ -9,7 +9,7 @@ use std::cell::Cell;
 
 /// How the server measures its process.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct ProcessMemory {
+pub struct ProcessMemory {
     /// The resident size from which the budget counts.
     pub base_bytes: usize,
     pub resident_bytes: fn() -> Option<usize>,

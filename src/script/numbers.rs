@@ -1,6 +1,6 @@
 //! Numbers as text, digit for digit as C's `printf` and Redis write them, and texts as numbers.
 
-use crate::util::resp::Digits;
+use raftkv_util::resp::Digits;
 
 /// Up to so many digits, an integer is exact in a double.
 const EXACT_DIGITS_MAX: usize = 15;

@@ -1,7 +1,7 @@
 //! Finds the place of a key among those that a script has used. A script that deletes by a pattern uses
 //! very many, so this holds only their places, in an open table that is at most half full.
 
-use crate::kv::redis::Db;
+use raftkv_kv::redis::Db;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::LazyLock;
 use xxhash_rust::xxh3::xxh3_64_with_seed;

@@ -5,18 +5,18 @@
 //! whatever depends on more than keys.
 
 use super::scratch::{Effects, Scratch};
-use crate::kv::entry::op::{Op, Ops, Step};
-use crate::kv::redis::signature::Flag;
-use crate::kv::redis::{Bounds, Reading};
-use crate::kv::{EntryMoment, Found, StepOutcome, moment_of};
+use raftkv_kv::entry::op::{Op, Ops, Step};
+use raftkv_kv::redis::signature::Flag;
+use raftkv_kv::redis::{Bounds, Reading};
+use raftkv_kv::{EntryMoment, Found, StepOutcome, moment_of};
 
 /// What an entry may build, and what it may reply, with no doubt that apply allows it.
-pub(crate) const CERTAIN_BYTES: usize = Bounds::ALLOWANCE_BYTES_MIN / 4;
+pub const CERTAIN_BYTES: usize = Bounds::ALLOWANCE_BYTES_MIN / 4;
 
 impl Scratch<'_> {
     /// The scratch must have the time of the entry. Unless its effects are predictable, only applying
     /// the entry can tell them.
-    pub(crate) fn replay(mut self, ops: &Ops<'_>, at: EntryMoment) -> Effects {
+    pub fn replay(mut self, ops: &Ops<'_>, at: EntryMoment) -> Effects {
         let replayed = match ops {
             Ops::One(step) => {
                 self.replay_step(step, moment_of(at, 0)).map(|mut it| it.take_reply())
@@ -46,7 +46,7 @@ impl Scratch<'_> {
 
     fn replay_transaction(
         &mut self,
-        transaction: &crate::kv::Transaction<'_>,
+        transaction: &raftkv_kv::Transaction<'_>,
         at: EntryMoment,
     ) -> Result<(), String> {
         for (key, version) in transaction.watched.iter() {

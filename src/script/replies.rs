@@ -7,8 +7,8 @@ use super::memory::LONG_BUFFER_BYTES;
 use super::meter::Meter;
 use super::numbers::{put_redis_text, truncate};
 use super::stack::{Error, Result, Table, Value};
-use crate::kv::parse_integer;
-use crate::protocol::redis::resp::{
+use raftkv_kv::parse_integer;
+use raftkv_protocol::redis::resp::{
     CRLF, Version, put_array, put_bulk, put_integer, put_map, put_null, put_set,
 };
 use std::ops::Range;

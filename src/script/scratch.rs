@@ -7,17 +7,17 @@ use super::held_pops::ScriptHold;
 use super::keys::{Keys, KnownKeys, Seen};
 use super::memory::{LONG_BUFFER_BYTES, MemoryBudget, ProcessMemory};
 use super::replay::CERTAIN_BYTES;
-use crate::kv::entry::op::{Op, Ops, Step};
-use crate::kv::redis::{Bounds, Db, Invocation, Keyspace, Reading, RedisOp, Run, Sees, Writing};
-use crate::kv::{
+use raftkv_kv::entry::op::{Op, Ops, Step};
+use raftkv_kv::redis::{Bounds, Db, Invocation, Keyspace, Reading, RedisOp, Run, Sees, Writing};
+use raftkv_kv::{
     Budget, Cause, CollectionSize, EntryMoment, Failure, FeatureLevel, Found, Limits, Outcome,
     ReadOp, RecordedEntry, Refusal, StepBuffer, StepMark, StepOutcome, Store, TransactionStep,
     WriteOp, WrittenKey,
 };
-use crate::protocol::binary::{PEER_FRAME_BYTES_MAX, peer_frame_bytes_max};
-use crate::protocol::redis::Published;
-use crate::protocol::redis::resp::error_reply;
-use crate::raft::Index;
+use raftkv_protocol::binary::{PEER_FRAME_BYTES_MAX, peer_frame_bytes_max};
+use raftkv_protocol::redis::Published;
+use raftkv_protocol::redis::resp::error_reply;
+use raftkv_raft::Index;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ const NO_LEASE: &str = "ERR a script cannot give another lease to a key";
 
 /// What the node decides for everything that runs on one scratch.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Setting {
+pub struct Setting {
     pub limits: Limits,
     /// In milliseconds of Unix time. The entry must be applied with the same.
     pub now_ms: u64,
@@ -74,7 +74,7 @@ impl Setting {
 
 /// What scripts want to do, and what that depends on.
 #[derive(Debug, Default)]
-pub(crate) struct Effects {
+pub struct Effects {
     pub seen: Vec<Seen>,
     pub written: Vec<WrittenKey>,
     pub steps: StepBuffer,
@@ -85,7 +85,7 @@ pub(crate) struct Effects {
     pub built_bytes: usize,
     /// The most memory that they were found to use.
     pub peak_bytes: usize,
-    pub growth: crate::kv::ScriptGrowth,
+    pub growth: raftkv_kv::ScriptGrowth,
     /// `written` has every changed key, and the entry gives each a new version. That is not so after a
     /// flush, or after a change of a stream's consumer groups.
     pub is_predictable: bool,
@@ -148,7 +148,7 @@ pub(super) struct Mark {
     used: Used,
 }
 
-pub(crate) struct Scratch<'a> {
+pub struct Scratch<'a> {
     pub(super) setting: Setting,
     pub(super) keys: Keys<'a>,
     pub(super) clock: Rc<Clock>,
@@ -306,7 +306,7 @@ impl<'a> Scratch<'a> {
         if modified > 0 {
             return Ok(modified.max(self.keys.exchanged_at()) == version);
         }
-        if crate::kv::absent_since(version).is_none() {
+        if raftkv_kv::absent_since(version).is_none() {
             return Ok(version == 0);
         }
         // The overlay does not show a key that one entry has both created and removed.

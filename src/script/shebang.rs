@@ -2,7 +2,7 @@
 //! <https://redis.io/docs/latest/develop/programmability/lua-api/#script_flags>
 
 use super::functions::BAD_NAME;
-use crate::kv::is_function_name;
+use raftkv_kv::is_function_name;
 
 /// These lift restrictions that do not exist here.
 const IDLE_FLAGS: [&str; 3] = ["allow-stale", "no-cluster", "allow-cross-slot-keys"];
@@ -49,7 +49,7 @@ pub fn split(text: &[u8]) -> Result<(Declared, &[u8]), String> {
     Ok((declared, code))
 }
 
-pub(crate) fn declares_no_writes(text: &[u8]) -> bool {
+pub fn declares_no_writes(text: &[u8]) -> bool {
     matches!(split(text), Ok((Declared::NoWrites, _)))
 }
 

@@ -11,10 +11,10 @@
 //! that one turns out to do nothing, the index differs, and neither does the later one.
 
 use super::keys::written_key;
-use crate::kv::collections::{Collection, Slot};
-use crate::kv::redis::{ByDb, Db};
-use crate::kv::{Held, Item, Key, UnappliedKeys, WrittenKey};
-use crate::raft::{Entry as LogEntry, Index, Term};
+use raftkv_kv::collections::{Collection, Slot};
+use raftkv_kv::redis::{ByDb, Db};
+use raftkv_kv::{Held, Item, Key, UnappliedKeys, WrittenKey};
+use raftkv_raft::{Entry as LogEntry, Index, Term};
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::rc::Rc;
@@ -44,17 +44,17 @@ pub struct Unapplied {
     copied_bytes: usize,
     /// The same keys, the oldest entry first.
     order: VecDeque<(Index, Db, Key)>,
-    pub(crate) unexecuted: UnappliedKeys,
+    pub unexecuted: UnappliedKeys,
     /// The newest entry that was added or noted, and the newest that is applied.
     newest: Index,
     applied: Index,
     /// The results of some entry are unknown, so no script may run until the whole log is applied.
     is_invalid: bool,
     /// The revision of an entry minus its index.
-    pub(crate) revision_offset: u64,
+    pub revision_offset: u64,
     /// Large collections that it no longer needs. The store may have deleted them, so that freeing them
     /// at once would take long.
-    pub(crate) discarded: Vec<Collection>,
+    pub discarded: Vec<Collection>,
 }
 
 impl Unapplied {
@@ -83,13 +83,13 @@ impl Unapplied {
     }
 
     /// See [`Version::copied_bytes`].
-    pub(crate) fn copied_bytes(&self) -> usize {
+    pub fn copied_bytes(&self) -> usize {
         self.copied_bytes
     }
 
     /// Whether [`Unapplied::look`] has anything left to free.
     #[inline]
-    pub(crate) fn has_results(&self) -> bool {
+    pub fn has_results(&self) -> bool {
         !self.order.is_empty()
     }
 
@@ -116,7 +116,7 @@ impl Unapplied {
     }
 
     /// Takes note of the entries up to `last` that are new. Call [`Unapplied::look`] first.
-    pub(crate) fn follow_log<'a>(
+    pub fn follow_log<'a>(
         &mut self,
         last: Index,
         entry_at: impl Fn(Index) -> Option<&'a LogEntry>,
@@ -131,12 +131,12 @@ impl Unapplied {
         }
     }
 
-    pub(crate) fn is_valid(&self) -> bool {
+    pub fn is_valid(&self) -> bool {
         !self.is_invalid
     }
 
     /// Nothing more shall build on the entries here. They have to be applied first.
-    pub(crate) fn invalidate(&mut self) {
+    pub fn invalidate(&mut self) {
         self.is_invalid = true;
     }
 
@@ -149,7 +149,7 @@ impl Unapplied {
     }
 
     /// The same for keys of any type and database.
-    pub(crate) fn add_written(&mut self, index: Index, written: Vec<WrittenKey>) {
+    pub fn add_written(&mut self, index: Index, written: Vec<WrittenKey>) {
         self.newest = self.newest.max(index);
         for WrittenKey { db, key, mut held, own_bytes } in written {
             match &mut held {
@@ -176,8 +176,8 @@ impl Unapplied {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::Stay;
-    use crate::kv::collections::Layout;
+    use raftkv_kv::Stay;
+    use raftkv_kv::collections::Layout;
 
     #[test]
     fn the_copies_of_a_tree_add_up_until_its_last_entry_is_applied() {

@@ -6,8 +6,8 @@ use super::native::{BUILT_CAPACITY_BYTES, Call, VALUE_WORK};
 use super::numbers::put_redis_text;
 use super::replies::{FORMAT_BYTES, take_line};
 use super::stack::{self, Value};
-use crate::kv::{Limits, parse_integer};
-use crate::protocol::redis::resp::{CRLF, TextLimits, Version};
+use raftkv_kv::{Limits, parse_integer};
+use raftkv_protocol::redis::resp::{CRLF, TextLimits, Version};
 
 /// Most commands have no more words, and need no allocation.
 const FEW_WORDS: usize = 16;
@@ -177,10 +177,10 @@ impl<'a> ReplyReader<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::script::clock::Clock;
-    use crate::script::library::{Job, Run};
-    use crate::script::meter::Meter;
-    use crate::script::stack::Lua;
+    use crate::clock::Clock;
+    use crate::library::{Job, Run};
+    use crate::meter::Meter;
+    use crate::stack::Lua;
     use std::time::Duration;
 
     #[test]

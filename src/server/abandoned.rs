@@ -14,9 +14,9 @@
 use super::Server;
 use super::handlers::Handler;
 use super::handlers::requests::{Recipient, ReplyTo};
-use crate::net::ConnId;
-use crate::protocol::redis::resp::put_error;
-use crate::wal::Disk;
+use raftkv_net::ConnId;
+use raftkv_protocol::redis::resp::put_error;
+use raftkv_wal::Disk;
 use std::time::{Duration, Instant};
 
 /// A leadership transfer takes less, and hardly any client times out sooner.

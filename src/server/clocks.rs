@@ -1,11 +1,11 @@
 //! Gives the node this machine's clocks, and those of the other nodes (`node/cluster_time.rs`).
 
 use super::Server;
-use crate::host;
-use crate::protocol::binary::message::{ClockMessage, Message};
-use crate::raft::NodeId;
-use crate::util::stamp::unix_ms;
-use crate::wal::Disk;
+use raftkv_host as host;
+use raftkv_host::stamp::unix_ms;
+use raftkv_protocol::binary::message::{ClockMessage, Message};
+use raftkv_raft::NodeId;
+use raftkv_wal::Disk;
 use std::time::Instant;
 
 impl<D: Disk> Server<D> {

@@ -16,15 +16,15 @@ use super::observe::{Records, Surroundings};
 use super::peers::handshake::{Met, take_magic};
 use super::peers::{Evidence, Peers};
 use super::silence::Links;
-use crate::config::Config;
-use crate::net::tls::HANDSHAKE_FAILED;
-use crate::net::{ConnId, Net, SocketUsage};
-use crate::node::{self, Node};
-use crate::protocol::binary::hello::{Refused, RefusedCode};
-use crate::protocol::redis::resp;
-use crate::raft::NodeId;
-use crate::wal::Disk;
 use log::debug;
+use raftkv_config::Config;
+use raftkv_net::tls::HANDSHAKE_FAILED;
+use raftkv_net::{ConnId, Net, SocketUsage};
+use raftkv_node::{self as node, Node};
+use raftkv_protocol::binary::hello::{Refused, RefusedCode};
+use raftkv_protocol::redis::resp;
+use raftkv_raft::NodeId;
+use raftkv_wal::Disk;
 use std::time::Instant;
 
 /// What a client with a grant (`net/grants.rs`) is read and served in a turn. It has waited for that

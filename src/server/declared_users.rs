@@ -6,14 +6,14 @@
 
 use super::Server;
 use super::service::presume_passwords;
-use crate::config::{Config, DeclaredUser};
-use crate::kv::{Command, DEFAULT_USER, User, Users, UsersChange};
-use crate::net::ConnId;
-use crate::protocol::acl::is_administrator;
-use crate::raft::INDEX_MAX;
-use crate::util::private_files;
-use crate::wal::{DECLARED_USERS_FILE, Disk};
 use log::{info, warn};
+use raftkv_config::{Config, DeclaredUser};
+use raftkv_host::private_files;
+use raftkv_kv::{Command, DEFAULT_USER, User, Users, UsersChange};
+use raftkv_net::ConnId;
+use raftkv_protocol::acl::is_administrator;
+use raftkv_raft::INDEX_MAX;
+use raftkv_wal::{DECLARED_USERS_FILE, Disk};
 use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};

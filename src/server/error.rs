@@ -1,7 +1,7 @@
 //! Why a server ended although nobody asked it to.
 
-use crate::replica::ReplicaError;
-use crate::wal::WalError;
+use raftkv_replica::ReplicaError;
+use raftkv_wal::WalError;
 use std::{fmt, io};
 
 #[derive(Debug)]

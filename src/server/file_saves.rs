@@ -2,15 +2,9 @@
 //! (`spare_time.rs`), and disk space.
 
 use super::{Server, ServerError};
-use crate::host;
-use crate::raft::{Entry, Index, Position};
-use crate::replica::Replica;
-use crate::takeover::JournalSource;
-use crate::wal::{Disk, SnapshotFile};
+use raftkv_host as host;
+use raftkv_wal::Disk;
 use std::time::Instant;
-
-/// About the most that one record of the journal has.
-const JOURNAL_RECORD_BYTES: usize = 1 << 20;
 
 impl<D: Disk> Server<D> {
     /// Whether a save or a transfer can go on without further input.
@@ -62,39 +56,5 @@ impl<D: Disk> Server<D> {
         }
         files.close_journal();
         files.result_at_stop().map_err(ServerError::Files)
-    }
-}
-
-impl<D: Disk> JournalSource for Replica<D> {
-    fn applied(&self) -> Index {
-        self.node().machine().applied()
-    }
-
-    fn applied_bytes(&self) -> u64 {
-        self.node().tally().applied_bytes
-    }
-
-    fn newest_snapshot(&self) -> Option<SnapshotFile> {
-        self.wal().snapshots().last().copied()
-    }
-
-    fn snapshot_piece(&self, position: Position, offset: u64) -> Option<Vec<u8>> {
-        self.wal().read_kept_snapshot(position, offset, JOURNAL_RECORD_BYTES)
-    }
-
-    fn read_applied(&self, first: Index, each: &mut dyn FnMut(&Entry)) {
-        let (log, applied) = (self.node().raft().log(), JournalSource::applied(self));
-        if log.get(first).is_none() {
-            let entries = self.wal().read_kept_entries(first..=applied, JOURNAL_RECORD_BYTES);
-            return entries.unwrap_or_default().iter().for_each(each);
-        }
-        let mut bytes = 0;
-        for entry in log.iter_from(first).take_while(|entry| entry.index <= applied) {
-            bytes += entry.cost_bytes();
-            if bytes > JOURNAL_RECORD_BYTES && entry.index > first {
-                return;
-            }
-            each(entry);
-        }
     }
 }

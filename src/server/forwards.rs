@@ -2,10 +2,10 @@
 
 use super::Server;
 use super::peers::forward_queue::PEER_ANSWERS_BYTES_MAX;
-use crate::kv::{Answer, Failure, FailureCode};
-use crate::node::{Forward, NodeMessage, REQUESTS_MAX};
-use crate::raft::NodeId;
-use crate::wal::Disk;
+use raftkv_kv::{Answer, Failure, FailureCode};
+use raftkv_node::{Forward, NodeMessage, REQUESTS_MAX};
+use raftkv_raft::NodeId;
+use raftkv_wal::Disk;
 use std::time::Instant;
 
 impl<D: Disk> Server<D> {

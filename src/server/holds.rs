@@ -1,7 +1,7 @@
 //! Brings what the peers tell about failures to the holds of jobs (`handlers/redis/held_pops/`).
 
 use super::Server;
-use crate::wal::Disk;
+use raftkv_wal::Disk;
 use std::time::{Duration, Instant};
 
 /// A member that sends nothing for so long hangs. This is well within the time for which a hold lasts,

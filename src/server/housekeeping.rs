@@ -12,14 +12,14 @@ use super::handlers::sentinel::publish_event;
 use super::observe::events::EventKind;
 use super::observe::page::{Sample, Totals};
 use super::observe::{Audience, View};
-use crate::kv::SettingChange;
-use crate::net::{ConnId, Port, ask_this_process_to_stop};
-use crate::node::{DiskSpace, NoGrowth};
-use crate::protocol::binary::message::Message;
-use crate::recover::while_running::{self, Decision};
-use crate::util::stamp::unix_ms;
-use crate::wal::Disk;
 use log::{info, warn};
+use raftkv_host::stamp::unix_ms;
+use raftkv_kv::SettingChange;
+use raftkv_net::{ConnId, Port, ask_this_process_to_stop};
+use raftkv_node::{DiskSpace, NoGrowth};
+use raftkv_protocol::binary::message::Message;
+use raftkv_recover::while_running::{self, Decision};
+use raftkv_wal::Disk;
 use std::time::{Duration, Instant};
 
 /// A pause of this process that is worth a log line.
@@ -344,7 +344,7 @@ fn silent_for_too_long(
 /// client that has had something to read for `timeout`, and has read nothing, has no such protection.
 fn awaits_pop(
     conn: ConnId,
-    net: &crate::net::Net,
+    net: &raftkv_net::Net,
     handlers: &super::handlers::Handlers,
     timeout: Duration,
 ) -> bool {
@@ -358,7 +358,7 @@ fn awaits_pop(
 /// The connections that may be closed, and what each makes this node hold. Members are never among them.
 fn holders(
     OnlyStrangers(only_strangers): OnlyStrangers,
-    net: &crate::net::Net,
+    net: &raftkv_net::Net,
     peers: &super::peers::Peers,
     handlers: &super::handlers::Handlers,
 ) -> Vec<Holder> {

@@ -4,12 +4,12 @@
 //! its priority, and the voters that it does not reach.
 
 use super::Server;
-use crate::node::Service;
-use crate::protocol::binary::message::Message;
-use crate::raft::{NodeId, Term};
-use crate::util::vec_map::VecMap;
-use crate::wal::Disk;
 use log::info;
+use raftkv_node::Service;
+use raftkv_protocol::binary::message::Message;
+use raftkv_raft::{NodeId, Term};
+use raftkv_util::vec_map::VecMap;
+use raftkv_wal::Disk;
 use std::time::{Duration, Instant};
 
 /// For how long a voter must have been fit to lead. The time doubles with each transfer to that voter,
@@ -109,7 +109,7 @@ impl<D: Disk> Server<D> {
         // A voter with little disk space would pass the leadership on again.
         if node.could_transfer_to(from)
             && self.priorities.note_report(
-                crate::raft::number(from),
+                raftkv_raft::number(from),
                 priority,
                 node.raft().term(),
                 now,

@@ -7,9 +7,9 @@
 //! counts only if this node has asked for its removal.
 
 use super::Server;
-use crate::raft::Raft;
-use crate::wal::Disk;
 use log::{error, info, warn};
+use raftkv_raft::Raft;
+use raftkv_wal::Disk;
 use std::time::{Duration, Instant};
 
 /// How long a node that is stopped tries to be removed. Kubernetes kills it after 30 s, and a hook may

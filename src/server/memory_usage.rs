@@ -6,10 +6,10 @@ use super::admission::allocator::purge;
 use super::admission::history::{LONG_HISTORY_TIME, history_limits};
 use super::admission::memory::{Buffers, KERNEL_SOCKET_BYTES};
 use super::admission::resident::available_memory_bytes;
-use crate::node::{MemoryUsage, store_share};
-use crate::protocol::binary::message::MemoryReport;
-use crate::wal::Disk;
 use log::info;
+use raftkv_node::{MemoryUsage, store_share};
+use raftkv_protocol::binary::message::MemoryReport;
+use raftkv_wal::Disk;
 use std::time::Instant;
 
 /// The pressure is rounded up to this, so that a busy node does not report it in every turn.

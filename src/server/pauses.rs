@@ -8,9 +8,9 @@
 use super::Server;
 use super::handlers::redis::UnconfirmedPause;
 use super::handlers::redis::surveys::Findings;
-use crate::protocol::binary::message::{Finding, Message, PauseOrder, Query};
-use crate::raft::NodeId;
-use crate::wal::Disk;
+use raftkv_protocol::binary::message::{Finding, Message, PauseOrder, Query};
+use raftkv_raft::NodeId;
+use raftkv_wal::Disk;
 use std::time::Instant;
 
 /// No survey has this id, so nobody awaits the answer.

@@ -3,12 +3,12 @@
 use super::Server;
 use super::admission::{Pause, Step};
 use super::peers::handshake::take_frame;
-use crate::net::ConnId;
-use crate::node::NodeMessage;
-use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
-use crate::protocol::binary::message::{Durability, LoadedScript, Message};
-use crate::raft::{self, NodeId, Notice};
-use crate::wal::Disk;
+use raftkv_net::ConnId;
+use raftkv_node::NodeMessage;
+use raftkv_protocol::binary::PEER_FRAME_BYTES_MAX;
+use raftkv_protocol::binary::message::{Durability, LoadedScript, Message};
+use raftkv_raft::{self as raft, NodeId, Notice};
+use raftkv_wal::Disk;
 use std::time::Instant;
 
 impl<D: Disk> Server<D> {

@@ -2,10 +2,10 @@
 //! wait for memory. Only speed depends on it.
 
 use super::Server;
-use crate::kv::LOOK_AHEAD_KEYS;
-use crate::net::NetEvent;
-use crate::protocol::redis::resp::{leading_command, leading_gets};
-use crate::wal::Disk;
+use raftkv_kv::LOOK_AHEAD_KEYS;
+use raftkv_net::NetEvent;
+use raftkv_protocol::redis::resp::{leading_command, leading_gets};
+use raftkv_wal::Disk;
 
 /// The most keys of one turn. Their values must still be in the cache when the answers are written.
 const KEYS_PER_TURN: usize = 16 * LOOK_AHEAD_KEYS;

@@ -2,10 +2,10 @@
 //! hosts, and an operator's choice before it closes a cluster that an earlier release left open.
 
 use super::{Server, ServerError};
-use crate::config::Config;
-use crate::kv::{FeatureLevel, LEVEL_13};
-use crate::net::{ConnId, HostLookup};
-use crate::wal::Disk;
+use raftkv_config::Config;
+use raftkv_kv::{FeatureLevel, LEVEL_13};
+use raftkv_net::{ConnId, HostLookup};
+use raftkv_wal::Disk;
 use std::time::{Duration, Instant};
 
 /// A pod's address passes to other pods, so a later connection waits for a new look-up.

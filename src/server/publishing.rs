@@ -3,10 +3,10 @@
 
 use super::Server;
 use super::handlers::redis::Outbound;
-use crate::host;
-use crate::protocol::binary::message::Publication;
-use crate::raft::NodeId;
-use crate::wal::Disk;
+use raftkv_host as host;
+use raftkv_protocol::binary::message::Publication;
+use raftkv_raft::NodeId;
+use raftkv_wal::Disk;
 use std::time::{Duration, Instant};
 
 /// For so long, published messages wait for a member that has not taken the earlier ones.

@@ -5,11 +5,11 @@
 
 use super::Server;
 use super::handlers::sentinel::SentinelPassword;
-use crate::config::{BindAddress, RedisPorts};
-use crate::net::{Entrance, Port};
-use crate::util::watched_files::WatchedFiles;
-use crate::wal::Disk;
 use log::{info, warn};
+use raftkv_config::{BindAddress, RedisPorts};
+use raftkv_host::watched_files::WatchedFiles;
+use raftkv_net::{Entrance, Port};
+use raftkv_wal::Disk;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Instant;

@@ -1,9 +1,9 @@
 //! A single node that has nothing to do wakes only once per heartbeat, and then runs the ticks that it
 //! has slept through. Members of a cluster cannot rest, because they measure each other's silence.
 
-use crate::raft::Index;
-use crate::replica::Replica;
-use crate::wal::Disk;
+use raftkv_raft::Index;
+use raftkv_replica::Replica;
+use raftkv_wal::Disk;
 use std::time::{Duration, Instant};
 
 /// A rest lasts so many ticks longer than an ordinary wait.

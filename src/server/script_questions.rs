@@ -5,11 +5,11 @@ use super::Server;
 use super::handlers::context::{About, Moment, Question};
 use super::handlers::redis::frequencies::frequency_reply;
 use super::observe::Surroundings;
-use crate::host;
-use crate::net::ConnId;
-use crate::protocol::redis::resp::{Version, error_reply, put_integer};
-use crate::protocol::redis::{Admin, Local};
-use crate::wal::Disk;
+use raftkv_host as host;
+use raftkv_net::ConnId;
+use raftkv_protocol::redis::resp::{Version, error_reply, put_integer};
+use raftkv_protocol::redis::{Admin, Local};
+use raftkv_wal::Disk;
 
 impl<D: Disk> Server<D> {
     #[inline]

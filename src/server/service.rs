@@ -2,13 +2,13 @@
 
 use super::Server;
 use super::handlers::Handler;
-use crate::kv::{DEFAULT_USER, PasswordHash, Users, UsersChange, hex};
-use crate::net::ConnId;
-use crate::node::{PresumedUntil, Service};
-use crate::raft::{INDEX_MAX, Index};
-use crate::replica::LoggedUsers;
-use crate::wal::{Disk, WalError};
 use log::{info, warn};
+use raftkv_kv::{DEFAULT_USER, PasswordHash, Users, UsersChange, hex};
+use raftkv_net::ConnId;
+use raftkv_node::{PresumedUntil, Service};
+use raftkv_raft::{INDEX_MAX, Index};
+use raftkv_replica::LoggedUsers;
+use raftkv_wal::{Disk, WalError};
 use std::net::IpAddr;
 use std::time::Instant;
 

@@ -4,11 +4,11 @@
 use super::Server;
 use super::handlers::redis::held_pops::SETTLE_TICKET;
 use super::handlers::redis::settings::{flag_of, warn_of_high_maxmemory};
-use crate::kv::{ClusterSetting, Grant, Override, Request, SettingChange};
-use crate::node::{Routing, Ticket};
-use crate::raft::number;
-use crate::wal::Disk;
 use log::{info, warn};
+use raftkv_kv::{ClusterSetting, Grant, Override, Request, SettingChange};
+use raftkv_node::{Routing, Ticket};
+use raftkv_raft::number;
+use raftkv_wal::Disk;
 
 /// The ticket of the node's own changes of settings and users. No client's request has it.
 pub(super) const SETTINGS_TICKET: Ticket = SETTLE_TICKET - 1;

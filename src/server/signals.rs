@@ -1,9 +1,9 @@
-//! What a node does when a signal asks for something ([`crate::net::Asks`]).
+//! What a node does when a signal asks for something ([`raftkv_net::Asks`]).
 
 use super::{Server, observe};
-use crate::net::{Asks, asks, signal_name};
-use crate::wal::Disk;
 use log::info;
+use raftkv_net::{Asks, asks, signal_name};
+use raftkv_wal::Disk;
 use std::time::Instant;
 
 /// The sections of `INFO` that a node writes into its log when it is asked how it is. Members and

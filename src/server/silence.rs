@@ -4,11 +4,11 @@ use super::Server;
 use super::handlers::Handler;
 use super::peers::Peers;
 use super::peers::long_turns::long_turn_for;
-use crate::host;
-use crate::net::Net;
-use crate::protocol::binary::message::LongTurn;
-use crate::raft::NodeId;
-use crate::wal::Disk;
+use raftkv_host as host;
+use raftkv_net::Net;
+use raftkv_protocol::binary::message::LongTurn;
+use raftkv_raft::NodeId;
+use raftkv_wal::Disk;
 use std::cell::{Ref, RefCell};
 use std::time::{Duration, Instant};
 

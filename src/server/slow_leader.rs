@@ -4,8 +4,8 @@
 //! it lacks stay in memory, and the leader can neither take a snapshot nor change its term.
 
 use super::Server;
-use crate::wal::Disk;
 use log::warn;
+use raftkv_wal::Disk;
 use std::time::{Duration, Instant};
 
 /// After a transfer, this node's own clients wait for its disk. So a stall that ends is better sat out.

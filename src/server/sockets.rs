@@ -2,13 +2,13 @@
 
 use super::admission::HEADROOM;
 use super::peers::raft_bytes_max;
-use crate::config::Config;
-use crate::host::aio;
-use crate::net::{Net, NetConfig, ResolverConfig};
-use crate::protocol::binary::frame;
-use crate::protocol::binary::{PEER_FRAME_BYTES_MAX, peer_frame_bytes_max};
-use crate::protocol::redis::resp::TextLimits;
 use log::{info, warn};
+use raftkv_config::Config;
+use raftkv_host::aio;
+use raftkv_net::{Net, NetConfig, ResolverConfig};
+use raftkv_protocol::binary::frame;
+use raftkv_protocol::binary::{PEER_FRAME_BYTES_MAX, peer_frame_bytes_max};
+use raftkv_protocol::redis::resp::TextLimits;
 use std::io;
 use std::time::{Duration, Instant};
 

@@ -2,9 +2,9 @@
 //! part from its leader, but a single node would wait for ever.
 
 use super::ServerError;
-use crate::config::Config;
-use crate::replica::{INDEX_JUMP, Replica};
-use crate::wal::Disk;
+use raftkv_config::Config;
+use raftkv_replica::{INDEX_JUMP, Replica};
+use raftkv_wal::Disk;
 
 const OLDER_LOG: &str =
     "the log ends before the newest snapshot, so the files are of different times";

@@ -6,9 +6,9 @@
 //! for one short step at most.
 
 use super::{Server, ServerError};
-use crate::host;
-use crate::net::Net;
-use crate::wal::Disk;
+use raftkv_host as host;
+use raftkv_net::Net;
+use raftkv_wal::Disk;
 use std::time::{Duration, Instant};
 
 /// One long turn must not cause another, and an idle node has to keep turning.

@@ -7,12 +7,12 @@
 
 use super::Server;
 use super::handlers::{Handler, Handlers};
-use crate::host;
-use crate::kv::{Answer, Failure, FailureCode};
-use crate::net::notify::notify;
-use crate::net::{ConnId, signal_name};
-use crate::wal::Disk;
 use log::info;
+use raftkv_host as host;
+use raftkv_kv::{Answer, Failure, FailureCode};
+use raftkv_net::notify::notify;
+use raftkv_net::{ConnId, signal_name};
+use raftkv_wal::Disk;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 

@@ -7,13 +7,13 @@ use super::handlers::context::Moment;
 use super::handlers::redis::surveys::Survey;
 use super::handlers::redis::tracking::OutboundEvent;
 use super::silence::Links;
-use crate::host;
-use crate::net::ConnId;
-use crate::protocol::binary::message::{Counters, Finding, ListenerEvent, Message, Query};
-use crate::protocol::redis::{Clients, SlowLogQuery};
-use crate::raft::NodeId;
-use crate::util::stamp::unix_ms;
-use crate::wal::Disk;
+use raftkv_host as host;
+use raftkv_host::stamp::unix_ms;
+use raftkv_net::ConnId;
+use raftkv_protocol::binary::message::{Counters, Finding, ListenerEvent, Message, Query};
+use raftkv_protocol::redis::{Clients, SlowLogQuery};
+use raftkv_raft::NodeId;
+use raftkv_wal::Disk;
 use std::time::Instant;
 
 /// A member's list of clients, or of scripts, ends at this length.

@@ -2,10 +2,10 @@
 //! `node/syncing.rs` has the rules.
 
 use super::Server;
-use crate::node::{AppendFsync, SyncPolicy};
-use crate::raft::Index;
-use crate::wal::Disk;
 use log::{info, warn};
+use raftkv_node::{AppendFsync, SyncPolicy};
+use raftkv_raft::Index;
+use raftkv_wal::Disk;
 use std::time::{Duration, Instant};
 
 /// A busy cluster may fall back to its disks several times a second. The log tells of it only so often.

@@ -40,7 +40,7 @@ struct Reading {
 }
 
 #[derive(Default)]
-pub(crate) struct FileHashes {
+pub struct FileHashes {
     known: Vec<(Fingerprint, u64)>,
     reading: Option<Reading>,
 }

@@ -22,8 +22,8 @@
 use super::journal::MARK;
 use super::stamp::{stamp_at, stamp_of};
 use super::{RECEIPT_FILE, Syncs};
-use crate::host::aio::SyncKind;
-use crate::util::private_files;
+use raftkv_host::aio::SyncKind;
+use raftkv_host::private_files;
 use std::fs;
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
@@ -31,12 +31,12 @@ use std::rc::Rc;
 use std::time::SystemTime;
 use xxhash_rust::xxh3::xxh3_64;
 
-pub(crate) const SAVED_FILES: &str = "saved-files";
+pub const SAVED_FILES: &str = "saved-files";
 const NEXT_LIST: &str = "saved-files.tmp";
 const TITLE: &str = "raftkv saved-files 2\n";
 
 #[derive(Default)]
-pub(crate) struct KnownFiles {
+pub struct KnownFiles {
     files: Vec<KnownFile>,
 }
 
@@ -46,7 +46,7 @@ pub(super) struct KnownFile {
     name: String,
     /// The node has written the file, and Redis has not.
     is_own: bool,
-    /// See [`crate::kv::RdbStream::digest_of`].
+    /// See [`raftkv_kv::RdbStream::digest_of`].
     state: Option<u64>,
     stamp: Option<u64>,
 }

@@ -1,8 +1,8 @@
 //! `dbfilename` and `appendfilename` name the node's directory, because several servers may share `dir`.
 //! So a changed setting looks like a second server, unless the first one runs.
 
-use crate::config::DATA_SUBDIRECTORY;
-use crate::wal::{FileDisk, WalError};
+use raftkv_config::DATA_SUBDIRECTORY;
+use raftkv_wal::{FileDisk, WalError};
 use std::fs;
 use std::path::Path;
 

@@ -2,15 +2,15 @@
 //! their version, because a newer `cltraft` would write data that the server cannot read.
 
 use super::RedisFiles;
-use crate::config::Config;
-use crate::kv::Limits;
+use raftkv_config::Config;
+use raftkv_kv::Limits;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 const FLAG: &str = concat!("--take-over-for-", env!("CARGO_PKG_VERSION"));
 
-pub(crate) struct TakeoverPlan {
+pub struct TakeoverPlan {
     pub files: RedisFiles,
     pub data_dir: PathBuf,
     pub name: String,

@@ -1,10 +1,10 @@
 //! Where a Redis with this node's settings keeps its data.
 
-use crate::config::Config;
+use raftkv_config::Config;
 use std::path::PathBuf;
 
 /// Each field is Redis's setting of that name.
-pub(crate) struct RedisFiles {
+pub struct RedisFiles {
     pub dir: PathBuf,
     pub dbfilename: String,
     pub appendonly: bool,

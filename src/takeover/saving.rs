@@ -14,7 +14,7 @@ use super::known_files::KnownFile;
 use super::stamp::stamp_of;
 use super::syncs::release;
 use super::{FileHashes, KnownFiles, RedisFiles, Syncs};
-use crate::host::aio::SyncKind;
+use raftkv_host::aio::SyncKind;
 use rustix::fs::{Advice, fadvise, fstatvfs};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -31,13 +31,13 @@ const ORIGINAL_EXTENSION: &str = "before-raftkv";
 const SAVE_UNSYNCED_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct FileKinds {
+pub struct FileKinds {
     pub rdb: bool,
     pub aof: bool,
 }
 
 /// Dropping it abandons the save.
-pub(crate) struct FileSave {
+pub struct FileSave {
     /// The files that get the RDB file's bytes. [`FileSave::seal`] adds the others, in the order of
     /// their renames.
     new: Vec<NewFile>,
@@ -279,7 +279,7 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
 fn keep_until_replaced(path: &Path, kept: &Path) -> io::Result<()> {
     match fs::hard_link(path, kept) {
         // On a full disk, the rename that fills the gap might fail too.
-        Err(error) if !crate::wal::is_full(&error) => fs::rename(path, kept),
+        Err(error) if !raftkv_wal::is_full(&error) => fs::rename(path, kept),
         linked => linked,
     }
 }
@@ -339,11 +339,11 @@ fn clear_parts(
     Ok(())
 }
 
-pub(crate) const COMMENT_START: &str = "# raftkv:";
+pub const COMMENT_START: &str = "# raftkv:";
 
 /// The line with which a manifest names its base. It tells that file from a `dump.rdb` that was copied
 /// over it.
-pub(crate) fn comment_on_base(hash: u64) -> String {
+pub fn comment_on_base(hash: u64) -> String {
     format!("{COMMENT_START} the base has the hash {hash:016x}\n")
 }
 

@@ -11,7 +11,7 @@ use std::path::Path;
 use xxhash_rust::xxh3::Xxh3;
 
 #[derive(Default)]
-pub(crate) struct SentFile {
+pub struct SentFile {
     hash: Xxh3,
     bytes: u64,
     /// The last piece ends with the file's checksum.
@@ -39,7 +39,7 @@ impl SentFile {
 
 /// The sent files that are on their way into the list of known files. No save runs meanwhile.
 #[derive(Default)]
-pub(crate) struct UnlistedFiles {
+pub struct UnlistedFiles {
     files: Vec<KnownFile>,
     /// The next list is written, and waits for its name.
     is_written: bool,

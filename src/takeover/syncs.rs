@@ -1,7 +1,7 @@
 //! The disk's work for saves, which goes on while the node serves.
 
-use crate::host::aio::{self, SyncKind};
-use crate::wal::InFlight;
+use raftkv_host::aio::{self, SyncKind};
+use raftkv_wal::InFlight;
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -13,7 +13,7 @@ const LARGE_FILE_BYTES: u64 = 1 << 20;
 type Submit = dyn Fn(&Rc<File>, SyncKind) -> Box<dyn InFlight>;
 
 /// Syncs in flight. A step of a save begins only when those of the step before are complete.
-pub(crate) struct Syncs {
+pub struct Syncs {
     submit: Box<Submit>,
     in_flight: Vec<Box<dyn InFlight>>,
     error: Option<io::Error>,

@@ -4,7 +4,7 @@
 //! A reader skips fields that it does not know. Numbers that are 0 and bytes that
 //! are empty are left out, as in version 3 of the language.
 
-use crate::util::codec::Malformed;
+use crate::codec::Malformed;
 
 /// The value of a field, as it stands in the message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -149,7 +149,7 @@ pub fn put_message(out: &mut Vec<u8>, field: u64, message: &[u8]) {
 }
 
 /// What stands before a message of this many bytes.
-pub(crate) fn put_message_head(out: &mut Vec<u8>, field: u64, bytes: u64) {
+pub fn put_message_head(out: &mut Vec<u8>, field: u64, bytes: u64) {
     put_varint(out, field << 3 | BYTES);
     put_varint(out, bytes);
 }
@@ -159,18 +159,18 @@ fn varint_bytes(number: u64) -> u64 {
 }
 
 /// The length of what [`put_number`] writes for a field below 16.
-pub(crate) fn number_bytes(number: u64) -> u64 {
+pub fn number_bytes(number: u64) -> u64 {
     if number == 0 { 0 } else { 1 + varint_bytes(number) }
 }
 
 /// The same for [`put_message`] and a message of this many bytes.
-pub(crate) fn message_bytes(bytes: u64) -> u64 {
+pub fn message_bytes(bytes: u64) -> u64 {
     1 + varint_bytes(bytes) + bytes
 }
 
 /// For a field that is a number or a message: its number, the length of its head, and how many bytes
 /// follow that. A number is all head. `None`: the head is not complete.
-pub(crate) fn field_head(bytes: &[u8]) -> Option<(u64, usize, u64)> {
+pub fn field_head(bytes: &[u8]) -> Option<(u64, usize, u64)> {
     let mut fields = Fields(bytes);
     let (tag, number) = (fields.varint().ok()?, fields.varint().ok()?);
     Some((tag >> 3, bytes.len() - fields.0.len(), if tag & 7 == BYTES { number } else { 0 }))

@@ -124,7 +124,7 @@ fn put_count(out: &mut Vec<u8>, kind: u8, count: usize) {
 }
 
 /// A number in decimal. Every value that a client reads has a count, so this avoids an allocation.
-pub(crate) struct Digits {
+pub struct Digits {
     bytes: [u8; COUNT_DIGITS_MAX],
     start: usize,
 }

@@ -7,12 +7,11 @@ use std::borrow::Borrow;
 use std::{fmt, iter, slice, vec};
 
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct VecMap<K, V>(Vec<(K, V)>);
+pub struct VecMap<K, V>(Vec<(K, V)>);
 
-pub(crate) type Iter<'a, K, V> = iter::Map<slice::Iter<'a, (K, V)>, fn(&(K, V)) -> (&K, &V)>;
-pub(crate) type Values<'a, K, V> = iter::Map<slice::Iter<'a, (K, V)>, fn(&(K, V)) -> &V>;
-pub(crate) type IterMut<'a, K, V> =
-    iter::Map<slice::IterMut<'a, (K, V)>, fn(&mut (K, V)) -> (&K, &mut V)>;
+pub type Iter<'a, K, V> = iter::Map<slice::Iter<'a, (K, V)>, fn(&(K, V)) -> (&K, &V)>;
+pub type Values<'a, K, V> = iter::Map<slice::Iter<'a, (K, V)>, fn(&(K, V)) -> &V>;
+pub type IterMut<'a, K, V> = iter::Map<slice::IterMut<'a, (K, V)>, fn(&mut (K, V)) -> (&K, &mut V)>;
 
 impl<K, V> VecMap<K, V> {
     pub const fn new() -> Self {
@@ -112,7 +111,7 @@ impl<K: Ord, V> VecMap<K, V> {
     }
 }
 
-pub(crate) struct Entry<'a, K, V> {
+pub struct Entry<'a, K, V> {
     pairs: &'a mut Vec<(K, V)>,
     place: Result<usize, usize>,
     key: K,

@@ -9,7 +9,7 @@ use super::jobs::{Jobs, SharedFile};
 use super::segment::{self, BATCHES_OFFSET, COPY_OFFSET, FIRST_SECTOR};
 use super::segment::{LogEnd, SegmentHeader};
 use super::{Aligned, Disk, WalConfig, WalError, sector};
-use crate::raft::{HardState, Index};
+use raftkv_raft::{HardState, Index};
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::LazyLock;

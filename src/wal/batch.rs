@@ -1,7 +1,7 @@
 //! The batch that the next sync writes: its records, and the indexes of its entries.
 
 use super::record::{self, BATCH_HEADER_BYTES};
-use crate::raft::{Entry, Index, Position};
+use raftkv_raft::{Entry, Index, Position};
 
 /// Bytes of batch buffer kept between batches. What a rare huge batch needs above that is freed
 /// afterwards.

@@ -10,7 +10,7 @@
 //! stays true, so a lost write only makes a starting node admit fewer users.
 
 use super::{Disk, Wal, WalError};
-use crate::raft::Position;
+use raftkv_raft::Position;
 use std::io;
 
 pub(super) const FILE: &str = "committed-users";
@@ -29,12 +29,12 @@ fn decode(bytes: &[u8], cluster_id: u64) -> Option<Position> {
 
 impl<D: Disk> Wal<D> {
     /// `None`: the file is missing, damaged, or of another cluster.
-    pub(crate) fn committed_users(&self, cluster_id: u64) -> Option<Position> {
+    pub fn committed_users(&self, cluster_id: u64) -> Option<Position> {
         decode(&self.disk.read(FILE).ok()?, cluster_id)
     }
 
     /// Any error but a full disk is final.
-    pub(crate) fn note_committed_users(
+    pub fn note_committed_users(
         &mut self,
         cluster_id: u64,
         entry: Position,

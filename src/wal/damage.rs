@@ -2,7 +2,7 @@
 
 use super::marker::{self, LOG_BEGINS_ANEW, Marker};
 use super::{Disk, SnapshotKind, Wal, WalError, recovery};
-use crate::raft::{HardState, Position, Term};
+use raftkv_raft::{HardState, Position, Term};
 
 impl<D: Disk> Wal<D> {
     /// The loss that the log is marked with, if any. It survives restarts.
@@ -11,7 +11,7 @@ impl<D: Disk> Wal<D> {
     }
 
     /// By how many entries the newest snapshot was ahead of the log at the start.
-    pub(crate) fn skipped_entries(&self) -> u64 {
+    pub fn skipped_entries(&self) -> u64 {
         self.skipped_entries
     }
 

@@ -11,8 +11,8 @@
 
 use super::InFlight;
 use super::sector::SECTOR_BYTES;
-use crate::host::aio;
-use crate::host::aligned::{Aligned, is_aligned};
+use raftkv_host::aio;
+use raftkv_host::aligned::{Aligned, is_aligned};
 use rustix::fs::{AtFlags, FsWord, OFlags, StatxFlags, fcntl_getfl, fcntl_setfl, fstatfs, statx};
 use std::cell::Cell;
 use std::fs::File;
@@ -152,7 +152,7 @@ fn set_direct(file: &File, is_direct: bool) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::host::aligned::ALIGNMENT;
+    use raftkv_host::aligned::ALIGNMENT;
     use std::fs;
 
     const SECTOR: u64 = SECTOR_BYTES as u64;

@@ -16,8 +16,8 @@
 use super::direct::OpenFile;
 use super::identity::FILE as IDENTITY_NAME;
 use super::{Aligned, WalError};
-use crate::host::aio::{self, SyncKind};
-use crate::util::private_files;
+use raftkv_host::aio::{self, SyncKind};
+use raftkv_host::private_files;
 use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
 use rustix::io::{Errno, retry_on_intr};
 use std::fs::{self, File, OpenOptions, TryLockError};

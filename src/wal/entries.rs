@@ -10,7 +10,7 @@ use super::record::{BATCH_HEADER_BYTES, BatchHeader, BatchRecords, Record};
 use super::sector::{DATA_BYTES, SECTOR_BYTES, SectorState, Sectors};
 use super::segment::{self, FIRST_SECTOR, HEADER_BYTES, SegmentHeader};
 use super::{Disk, Wal, WalError};
-use crate::raft::{Entry, Index};
+use raftkv_raft::{Entry, Index};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::ops::{Range, RangeInclusive};
@@ -100,7 +100,7 @@ impl<D: Disk> Wal<D> {
 
     /// Like [`Wal::read_entries`], but also from the segments that this process keeps for an undo. Their
     /// files may be gone.
-    pub(crate) fn read_kept_entries(
+    pub fn read_kept_entries(
         &self,
         wanted: RangeInclusive<Index>,
         bytes_max: usize,
@@ -137,7 +137,7 @@ impl<D: Disk> Wal<D> {
 
     /// A start reads none of the segments that are kept for an undo. If `index` is before all known
     /// places, this finds those of one more segment, and returns true.
-    pub(crate) fn look_further_back(&mut self, index: Index) -> bool {
+    pub fn look_further_back(&mut self, index: Index) -> bool {
         let Some(&front) = self.places.known.front().filter(|it| index < it.first) else {
             return false;
         };
@@ -156,7 +156,7 @@ impl<D: Disk> Wal<D> {
         true
     }
 
-    pub(crate) fn first_segment(&self) -> u64 {
+    pub fn first_segment(&self) -> u64 {
         self.closed.front().map_or(self.active.header.number, |closed| closed.number)
     }
 }

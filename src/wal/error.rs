@@ -1,7 +1,7 @@
 //! Errors of the data folder. Each message is one line: what happened, to which file, and what to do.
 
-use crate::logging::system_error;
-use crate::raft::Position;
+use raftkv_logging::system_error;
+use raftkv_raft::Position;
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
@@ -60,7 +60,7 @@ impl WalError {
     }
 }
 
-pub(crate) fn is_full(error: &io::Error) -> bool {
+pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 

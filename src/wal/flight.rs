@@ -7,7 +7,7 @@ use super::active::NoSegment;
 use super::batch::KEPT_BUFFER_BYTES;
 use super::jobs::{DiskQueue, StepError};
 use super::{Disk, Wal, WalError};
-use crate::raft::Index;
+use raftkv_raft::Index;
 
 /// A job has a copy of all that it writes. So a longer batch is written in parts, with blocking calls.
 const QUEUED_BATCH_BYTES_MAX: usize = 8 << 20;
@@ -48,7 +48,7 @@ impl<D: Disk> Wal<D> {
 
     /// Like [`Wal::sync`], but it may return before the batch is durable. [`Wal::poll_sync`] says when
     /// that is. After an error of either, only [`Wal::sync`] tries again.
-    pub(crate) fn begin_sync(&mut self) -> Result<(), WalError> {
+    pub fn begin_sync(&mut self) -> Result<(), WalError> {
         self.check_running()?;
         assert!(!self.disk.is_busy(DiskQueue::Log), "one batch is in flight at a time");
         assert!(self.flight.is_none(), "a flight ends with its last step");
@@ -82,7 +82,7 @@ impl<D: Disk> Wal<D> {
 
     /// Goes on with the batch in flight. Returns whether there is none any more.
     #[inline]
-    pub(crate) fn poll_sync(&mut self) -> Result<bool, WalError> {
+    pub fn poll_sync(&mut self) -> Result<bool, WalError> {
         if self.flight.is_none() {
             return Ok(true);
         }
@@ -92,7 +92,7 @@ impl<D: Disk> Wal<D> {
     }
 
     #[inline]
-    pub(crate) fn is_syncing(&self) -> bool {
+    pub fn is_syncing(&self) -> bool {
         self.flight.is_some()
     }
 
@@ -102,7 +102,7 @@ impl<D: Disk> Wal<D> {
     ///
     /// If the flight, its job and the tail disagree.
     #[inline]
-    pub(crate) fn checked_tail_batches(&self) -> [bool; 2] {
+    pub fn checked_tail_batches(&self) -> [bool; 2] {
         let [in_flight, next] = self.tail.batches();
         let has_job = self.disk.is_busy(DiskQueue::Log);
         assert!(has_job || !self.is_syncing(), "a batch in flight has steps left");
@@ -118,7 +118,7 @@ impl<D: Disk> Wal<D> {
 
     /// Whether anything was appended since the last sync began.
     #[inline]
-    pub(crate) fn has_batch(&self) -> bool {
+    pub fn has_batch(&self) -> bool {
         self.batch.has_records() || self.shape.hard_state() != self.standing.hard_state
     }
 

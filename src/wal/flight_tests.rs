@@ -3,7 +3,7 @@
 
 use super::direct::OpenFile;
 use super::*;
-use crate::raft::Payload;
+use raftkv_raft::Payload;
 use std::cell::{Cell, RefCell};
 use std::fs;
 use std::io;

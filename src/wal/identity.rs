@@ -25,7 +25,7 @@
 
 use super::active::{UNFINISHED_RESERVE, UNFINISHED_SEGMENT, give_name, is_spare};
 use super::{Disk, SET_ASIDE, Wal, WalError, marker, segment};
-use crate::raft::NodeId;
+use raftkv_raft::NodeId;
 
 pub(super) const FILE: &str = "identity";
 const UNFINISHED_FILE: &str = "identity.tmp";
@@ -39,13 +39,13 @@ pub const LEAVE_FILE: &str = "leave";
 const LEAVING_FILE: &str = "leaving";
 const LEFT_FILE: &str = "left";
 /// The server keeps the hashes of its last `--requirepass` in it.
-pub(crate) const PASSWORDS_FILE: &str = "passwords";
+pub const PASSWORDS_FILE: &str = "passwords";
 /// A single node notes a `CONFIG SET requirepass` in it.
-pub(crate) const TRIED_PASSWORD_FILE: &str = "tried-password";
+pub const TRIED_PASSWORD_FILE: &str = "tried-password";
 /// The names of the users that the settings of the last start have declared.
-pub(crate) const DECLARED_USERS_FILE: &str = "declared-users";
+pub const DECLARED_USERS_FILE: &str = "declared-users";
 /// That file for a node that has had no `--requirepass` yet, and so takes any as a new one.
-pub(crate) const NO_EARLIER_PASSWORDS: &str = "raftkv passwords 1\nsetting\nseen\n";
+pub const NO_EARLIER_PASSWORDS: &str = "raftkv passwords 1\nsetting\nseen\n";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {

@@ -335,7 +335,7 @@ impl<D: Disk> Wal<D> {
 
     /// Returns whether every [`Wal::sync_dir_soon`] is complete. Call this in every turn.
     #[inline]
-    pub(crate) fn poll_directory(&mut self) -> Result<bool, WalError> {
+    pub fn poll_directory(&mut self) -> Result<bool, WalError> {
         if self.disk.is_directory_refused {
             return Ok(false);
         }

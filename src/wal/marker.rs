@@ -15,7 +15,7 @@
 
 use super::active::give_name;
 use super::{Disk, WalError};
-use crate::raft::HardState;
+use raftkv_raft::HardState;
 
 pub(super) const FILE: &str = "damaged";
 pub const UNFINISHED_MARKER: &str = "damaged.tmp";

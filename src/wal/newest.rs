@@ -1,7 +1,7 @@
 //! The part of the log that a start keeps in memory. The rest stays on disk, and is read again when it
 //! is needed.
 
-use crate::raft::{Entry, Index, Payload};
+use raftkv_raft::{Entry, Index, Payload};
 use std::collections::VecDeque;
 
 /// The newest entries of a log, as many as fit in `bytes_max`.

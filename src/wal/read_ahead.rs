@@ -3,7 +3,7 @@
 //! A batch is only read whole, and may be many times as long as a message to a follower. Without this,
 //! each piece would read it again.
 
-use crate::raft::{Entry, Index};
+use raftkv_raft::{Entry, Index};
 use std::collections::VecDeque;
 
 /// A reader that has not come back within this time has probably gone.

@@ -8,7 +8,7 @@ use super::snapshots::file::{self, SnapshotHeader, SnapshotProblem};
 use super::tail;
 use super::undo::UndoFile;
 use super::{BLOCK_BYTES, Disk, SnapshotFile, WalError};
-use crate::raft::{Entry, Index, Position};
+use raftkv_raft::{Entry, Index, Position};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -99,7 +99,7 @@ impl Disk for ReadOnlyDisk {
 }
 
 #[derive(Debug)]
-pub(crate) struct StoredSnapshot {
+pub struct StoredSnapshot {
     disk: ReadOnlyDisk,
     header: SnapshotHeader,
 }
@@ -147,7 +147,7 @@ fn error_of(problem: SnapshotProblem, disk: &ReadOnlyDisk, position: Position) -
 
 /// The states of a directory from which its log leads to the present, and that log.
 #[derive(Debug)]
-pub(crate) struct StoredHistory {
+pub struct StoredHistory {
     disk: ReadOnlyDisk,
     places: Places,
     /// The last entries, which only the tail has.

@@ -2,9 +2,9 @@
 //! layouts.
 
 use super::MAX_BATCH_BYTES;
-use crate::raft::payload::{put_payload, read_payload};
-use crate::raft::{Entry, HardState, Position};
-use crate::util::codec::{Malformed, Reader, put_bool, put_sized, put_u8, put_u32, put_u64};
+use raftkv_raft::payload::{put_payload, read_payload};
+use raftkv_raft::{Entry, HardState, Position};
+use raftkv_util::codec::{Malformed, Reader, put_bool, put_sized, put_u8, put_u32, put_u64};
 
 pub const BATCH_HEADER_BYTES: usize = 45;
 pub const BATCH_MAGIC: &[u8; 4] = b"btch";

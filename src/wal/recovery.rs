@@ -22,7 +22,7 @@ use super::segment::{self, FIRST_SECTOR, FIRST_SEGMENT, LogEnd};
 use super::shape::{LogShape, raise};
 use super::snapshots::{self, FoundSnapshots, SNAPSHOTS_KEPT, Snapshots};
 use super::{Batch, Disk, Recovered, Wal, WalConfig, WalError};
-use crate::raft::{Entry, Evicted, HardState, Position, Term};
+use raftkv_raft::{Entry, Evicted, HardState, Position, Term};
 use std::collections::VecDeque;
 
 pub fn open<D: Disk>(

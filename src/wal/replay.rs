@@ -14,7 +14,7 @@ use super::segment::{
 };
 use super::shape::{LogShape, raise};
 use super::{ClosedSegment, Disk, WalError};
-use crate::raft::{Entry, HardState, Index, Position};
+use raftkv_raft::{Entry, HardState, Index, Position};
 use std::collections::VecDeque;
 use std::path::PathBuf;
 

@@ -5,7 +5,7 @@
 use super::active::{self, NEW_SPARE, NoSegment, Spare, ZEROS_BYTES_MAX};
 use super::jobs::DiskQueue;
 use super::{Disk, Wal, WalError, segment};
-use crate::raft::Index;
+use raftkv_raft::Index;
 
 /// The most files of removed segments that are kept for new ones: more than a snapshot frees with the
 /// default sizes, which is 8 or 9. So a busy node writes no zeros.
@@ -86,7 +86,7 @@ impl<D: Disk> Wal<D> {
     /// Ends the active segment before it is full, so that a snapshot can replace it. The next one has
     /// nothing of an earlier segment, and neither has any spare. With `wants_zeros`, this returns false
     /// until it has prepared a spare. No sync may be in flight.
-    pub(crate) fn end_segment(&mut self, wants_zeros: bool) -> Result<bool, WalError> {
+    pub fn end_segment(&mut self, wants_zeros: bool) -> Result<bool, WalError> {
         self.check_running()?;
         assert!(!self.is_syncing(), "the batch in flight belongs to the active segment");
         while let Some(at) = self.spares.iter().position(|spare| spare.salt.is_some()) {
@@ -108,7 +108,7 @@ impl<D: Disk> Wal<D> {
         Ok(true)
     }
 
-    pub(crate) fn active_segment(&self) -> u64 {
+    pub fn active_segment(&self) -> u64 {
         self.active.header.number
     }
 
@@ -264,8 +264,8 @@ fn prepare_part<D: Disk>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::{Entry, Payload, Position};
-    use crate::wal::{FileDisk, SnapshotKind, WalConfig};
+    use crate::{FileDisk, SnapshotKind, WalConfig};
+    use raftkv_raft::{Entry, Payload, Position};
 
     /// Otherwise each election would take memory until the next start.
     #[test]

@@ -4,8 +4,8 @@
 use super::record::{put_hard_state, put_position, read_hard_state, read_position};
 use super::sector::{DATA_BYTES, SECTOR_BYTES};
 use super::{MAX_SEGMENT_BYTES, WalConfig};
-use crate::raft::{HardState, Position};
-use crate::util::codec::{Malformed, Reader, put_u32, put_u64};
+use raftkv_raft::{HardState, Position};
+use raftkv_util::codec::{Malformed, Reader, put_u32, put_u64};
 
 /// One sector, so that writing the first batch does not touch the header's sector again.
 pub const HEADER_BYTES: usize = SECTOR_BYTES;
@@ -190,7 +190,7 @@ pub fn is_wal_name(name: &str) -> bool {
     name.starts_with("wal-") && !super::tail::is_tail(name)
 }
 
-pub(crate) fn holds_log(names: &[String]) -> bool {
+pub fn holds_log(names: &[String]) -> bool {
     names.iter().any(|name| is_wal_name(name))
 }
 

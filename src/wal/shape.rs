@@ -2,7 +2,7 @@
 //! per term. Writing keeps them and reading checks them with the same code. So nothing can be appended
 //! that a later recovery would reject.
 
-use crate::raft::{HardState, Index, Position, Term};
+use raftkv_raft::{HardState, Index, Position, Term};
 
 /// The log without its commands: a few bytes per term, however long the log is.
 #[derive(Debug, Clone)]

@@ -40,9 +40,9 @@ use super::jobs::DiskQueue;
 use super::record::{BATCH_HEADER_BYTES, BatchRecords, Record};
 use super::segment::{self, LogEnd};
 use super::{Disk, Wal, WalError};
-use crate::raft::Entry;
-use crate::util::codec::{Reader, put_blob, put_u8, put_u32};
 use crc32c::{crc32c, crc32c_append};
+use raftkv_raft::Entry;
+use raftkv_util::codec::{Reader, put_blob, put_u8, put_u32};
 use std::io::ErrorKind;
 
 const FILES: [&str; 2] = ["wal-tail", "wal-tail-2"];
@@ -195,7 +195,7 @@ impl<D: Disk> Wal<D> {
 
     /// Like [`Wal::write_tail`]. If it `may_overlap`, it uses both files, and so goes on during a sync
     /// and across segments.
-    pub(crate) fn write_tail_beside_sync(&mut self, may_overlap: bool) -> Result<bool, WalError> {
+    pub fn write_tail_beside_sync(&mut self, may_overlap: bool) -> Result<bool, WalError> {
         self.check_running()?;
         let (batch, log) = (&self.batch, &self.standing);
         let only_appends = !batch.has_base
@@ -239,14 +239,14 @@ impl<D: Disk> Wal<D> {
     }
 
     #[inline]
-    pub(crate) fn has_tail_files(&self) -> bool {
+    pub fn has_tail_files(&self) -> bool {
         self.tail.exists != [false; 2]
     }
 
     /// Makes the files ahead of the first write, if the disk has space. They begin idle, so this ends
     /// what [`Wal::has_tail`] said of an earlier process.
     #[inline]
-    pub(crate) fn prepare_tail(&mut self, may_overlap: bool) -> Result<(), WalError> {
+    pub fn prepare_tail(&mut self, may_overlap: bool) -> Result<(), WalError> {
         let (present, wanted) = (self.tail.files.len(), 1 + usize::from(may_overlap));
         if present >= wanted || self.tail.lacks_room {
             return Ok(());
@@ -297,7 +297,7 @@ impl<D: Disk> Wal<D> {
     /// Writes zeros over the frames of earlier batches, whose values may be deleted by now. No sync may
     /// be in flight.
     #[cold]
-    pub(crate) fn clear_old_frames(&mut self) -> Result<(), WalError> {
+    pub fn clear_old_frames(&mut self) -> Result<(), WalError> {
         self.check_running()?;
         assert!(self.tail.flight_end.is_none(), "the frames of a flight have to stay");
         for (at, name) in FILES.into_iter().enumerate().take(self.tail.files.len()) {
@@ -315,7 +315,7 @@ impl<D: Disk> Wal<D> {
 
     /// Returns whether the last [`Wal::write_idle_mark`] is durable. Call this in every turn.
     #[inline]
-    pub(crate) fn poll_tail(&mut self) -> Result<bool, WalError> {
+    pub fn poll_tail(&mut self) -> Result<bool, WalError> {
         match self.disk.poll(DiskQueue::Tail).map_err(|error| error.of(self.disk.path(FILES[0]))) {
             // A missing file says the same as the mark, and needs no space.
             Err(error) if error.is_full() => {
@@ -348,7 +348,7 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Like [`Wal::remove_tail`], but a power cut in the next moment may bring the files back.
-    pub(crate) fn remove_tail_soon(&mut self) -> Result<(), WalError> {
+    pub fn remove_tail_soon(&mut self) -> Result<(), WalError> {
         if self.unlink_tail()? { self.sync_dir_soon() } else { Ok(()) }
     }
 

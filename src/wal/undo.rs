@@ -9,9 +9,9 @@ use super::active::{self, Spare};
 use super::error::is_full;
 use super::snapshots::file::{self, SnapshotHeader};
 use super::{Disk, SPARES_MAX, Wal, WalError};
-use crate::raft::Position;
-use crate::util::sorting;
-use crate::util::vec_map::VecMap;
+use raftkv_raft::Position;
+use raftkv_util::sorting;
+use raftkv_util::vec_map::VecMap;
 use std::collections::VecDeque;
 
 /// Files that are removed at once. After a long downtime all are due.
@@ -20,7 +20,7 @@ const REMOVED_PER_CALL: usize = 2;
 const READABLE_SEGMENTS_MAX: usize = 256;
 
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct UndoLimits {
+pub struct UndoLimits {
     /// In seconds of Unix time.
     pub now: u64,
     pub seconds: u64,
@@ -110,7 +110,7 @@ impl UndoFiles {
 impl<D: Disk> Wal<D> {
     /// The states from which the readable log leads to the present, oldest first. Index 0 is the empty
     /// state.
-    pub(crate) fn kept_states(&self) -> Vec<Position> {
+    pub fn kept_states(&self) -> Vec<Position> {
         let kept = self.undo.files.iter().filter_map(|it| file::position_in(&it.former_name));
         let own = self.snapshots().iter().map(|it| it.position);
         let states = kept.chain(own).chain([Position { index: 0, term: 0 }]);
@@ -120,7 +120,7 @@ impl<D: Disk> Wal<D> {
     }
 
     /// A piece of one of these snapshots. `None`: the file is gone or damaged.
-    pub(crate) fn read_kept_snapshot(
+    pub fn read_kept_snapshot(
         &self,
         position: Position,
         offset: u64,
@@ -132,13 +132,13 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Sets the limits, and removes some of the files that exceed them.
-    pub(crate) fn limit_undo(&mut self, limits: UndoLimits) -> Result<(), WalError> {
+    pub fn limit_undo(&mut self, limits: UndoLimits) -> Result<(), WalError> {
         self.undo.limits = limits;
         self.remove_undo_files(REMOVED_PER_CALL)
     }
 
     /// Removes all of them when the disk is short of space, and keeps none until the next limits.
-    pub(crate) fn drop_undo(&mut self) -> Result<(), WalError> {
+    pub fn drop_undo(&mut self) -> Result<(), WalError> {
         self.undo.limits = UndoLimits::default();
         self.remove_undo_files(usize::MAX)
     }

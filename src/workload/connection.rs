@@ -1,10 +1,10 @@
 //! One connection of a load, and its requests under way.
 
 use super::{Received, Wire};
-use crate::net::tls::TlsCredentials;
-use crate::net::transport::Transport;
 use mio::net::TcpStream;
 use mio::{Interest, Registry, Token};
+use raftkv_net::tls::TlsCredentials;
+use raftkv_net::transport::Transport;
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;

@@ -1,7 +1,7 @@
 //! Requests to raftkv and Redis.
 
 use super::{Received, Wire};
-use crate::protocol::redis::resp::{put_array, put_bulk};
+use raftkv_protocol::redis::resp::{put_array, put_bulk};
 
 #[derive(Debug, Default)]
 pub struct Resp {

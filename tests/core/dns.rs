@@ -3,8 +3,8 @@
 
 use proptest::prelude::*;
 use proptest::sample::Index;
-use raftkv::net::dns::{ADDRESSES_MAX, SEARCH_DOMAINS_MAX};
-use raftkv::net::dns::{Hosts, Lookup, LookupStep, ResolvConf, literal};
+use raftkv_net::dns::{ADDRESSES_MAX, SEARCH_DOMAINS_MAX};
+use raftkv_net::dns::{Hosts, Lookup, LookupStep, ResolvConf, literal};
 use simple_dns::rdata::{A, AAAA, CNAME, RData};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 use std::net::{IpAddr, SocketAddr};

@@ -2,18 +2,18 @@
 //! the new one.
 
 use crate::support::mem_disk::MemDisk;
-use raftkv::config::{Config, Invocation, RecoverRequest, UsageError};
-use raftkv::kv::{Command, Limits, Machine, WriteOp};
-use raftkv::node;
-use raftkv::protocol::binary::hello::{Hello, HelloReply, Refused, RefusedCode};
-use raftkv::raft::Waits;
-use raftkv::raft::{
-    self, Entry, HardState, Index, Member, Membership, NodeId, Payload, Position, TERM_MAX, Term,
-    node_id,
+use raftkv_config::{Config, Invocation, RecoverRequest, UsageError};
+use raftkv_kv::{Command, Limits, Machine, WriteOp};
+use raftkv_node as node;
+use raftkv_protocol::binary::hello::{Hello, HelloReply, Refused, RefusedCode};
+use raftkv_raft::Waits;
+use raftkv_raft::{
+    self as raft, Entry, HardState, Index, Member, Membership, NodeId, Payload, Position, TERM_MAX,
+    Term, node_id,
 };
-use raftkv::recover::{INDEX_JUMP, RecoverError, RecoveryReport, recover};
-use raftkv::replica::Replica;
-use raftkv::wal::{Identity, SnapshotKind, Wal, WalConfig};
+use raftkv_recover::{INDEX_JUMP, RecoverError, RecoveryReport, recover};
+use raftkv_replica::Replica;
+use raftkv_wal::{Identity, SnapshotKind, Wal, WalConfig};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -37,7 +37,7 @@ fn members(voters: &[u64], learners: &[u64]) -> Membership {
     Membership {
         cluster_id: OLD,
         members: all.collect(),
-        level: raftkv::kv::NEWEST_LEVEL,
+        level: raftkv_kv::NEWEST_LEVEL,
         ..Membership::default()
     }
 }

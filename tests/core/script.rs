@@ -2,10 +2,10 @@
 //! with Redis is tested against a real server, in `tests/interop/redis/scripts.rs`.
 
 use crate::targets::scripts::{eval, survey};
-use raftkv::host::simulation::{self, Event, Host, Listener, Socket};
-use raftkv::protocol::redis::REDIS_VERSION;
-use raftkv::protocol::redis::resp::Version;
-use raftkv::script::{Loading, SCRIPT_MEMORY_MAX, SCRIPTS_MAX, Script, Scripts, convert_reply};
+use raftkv_host::simulation::{self, Event, Host, Listener, Socket};
+use raftkv_protocol::redis::REDIS_VERSION;
+use raftkv_protocol::redis::resp::Version;
+use raftkv_script::{Loading, SCRIPT_MEMORY_MAX, SCRIPTS_MAX, Script, Scripts, convert_reply};
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::rc::Rc;

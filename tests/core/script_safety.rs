@@ -20,8 +20,8 @@
 
 use crate::script::{check_errors, reply};
 use crate::targets::scripts::eval;
-use raftkv::protocol::redis::resp::Version;
-use raftkv::script::Scripts;
+use raftkv_protocol::redis::resp::Version;
+use raftkv_script::Scripts;
 
 /// The compiler reads an empty text twice, and the second time the collector may run. Few live chunks
 /// make many cycles, and names of different lengths move one's decisive step to that moment.

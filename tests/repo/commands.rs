@@ -1,9 +1,9 @@
 //! The tables of commands in the manual are those of the code.
 //! `UPDATE=1 cargo test --test repo commands` writes them.
 
-use raftkv::kv::Limits;
-use raftkv::protocol::acl::names_in;
-use raftkv::protocol::redis::{Action, Call, markdown_table};
+use raftkv_kv::Limits;
+use raftkv_protocol::acl::names_in;
+use raftkv_protocol::redis::{Action, Call, markdown_table};
 use std::collections::{BTreeMap, BTreeSet};
 use std::{env, fs};
 
@@ -125,7 +125,7 @@ fn an_acl_rule_may_name_every_command_of_redis() {
 
 #[test]
 fn the_notes_of_the_charts_name_the_command_for_the_previous_level() {
-    let command = format!("cltraft member level {}\n", raftkv::kv::NEWEST_LEVEL - 1);
+    let command = format!("cltraft member level {}\n", raftkv_kv::NEWEST_LEVEL - 1);
     for notes in [
         include_str!("../../kubernetes/chart/templates/NOTES.txt"),
         include_str!("../../kubernetes/redis-chart/templates/_notes.tpl"),

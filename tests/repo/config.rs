@@ -1,9 +1,9 @@
 //! The server's command line. Errors say what is wrong and what to do. The tables in
 //! docs/guides/operations.md and docs/reference/cltraft.md agree with `--help`.
 
-use raftkv::cltraft::command_line::spec;
-use raftkv::config::{Config, Invocation, UsageError, unknown_variables};
-use raftkv::raft::MEMBERS_MAX;
+use raftkv_cltraft::command_line::spec;
+use raftkv_config::{Config, Invocation, UsageError, unknown_variables};
+use raftkv_raft::MEMBERS_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;

@@ -1,7 +1,7 @@
 //! The tables of limits in the manual agree with the constants in `src/` and the defaults of the flags.
 //! `UPDATE=1 cargo test --test repo limits` writes them.
 
-use raftkv::config::Config;
+use raftkv_config::Config;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::{env, fs};
@@ -11,7 +11,7 @@ const SOURCE: &str = "src";
 
 /// A constant in the source.
 struct Constant {
-    /// `kv/costs/limits` for a constant of `src/kv/costs/limits.rs`, `kv` for one of `src/kv/mod.rs`.
+    /// `kv/costs/limits` for a constant of `src/kv/costs/limits.rs`, `kv` for one of `src/kv/lib.rs`.
     module: String,
     /// Its value as written, such as `4 * 1024`.
     expression: String,
@@ -35,7 +35,8 @@ impl Constants {
             } else if path.extension().is_some_and(|extension| extension == "rs") {
                 let name = path.strip_prefix(SOURCE).unwrap().with_extension("");
                 let name = name.to_str().unwrap();
-                let module = name.strip_suffix("/mod").unwrap_or(name);
+                let module =
+                    name.strip_suffix("/mod").or(name.strip_suffix("/lib")).unwrap_or(name);
                 self.read_file(module, &fs::read_to_string(&path).unwrap());
             }
         }

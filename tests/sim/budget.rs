@@ -12,7 +12,7 @@
 //! cluster.
 
 use super::world::{Health, Number, World};
-use raftkv::raft::{Membership, NodeId, number, quorum};
+use raftkv_raft::{Membership, NodeId, number, quorum};
 use std::rc::Rc;
 
 impl World {

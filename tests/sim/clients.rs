@@ -9,13 +9,13 @@ use super::redis::RedisModel;
 use super::revisions::Swap;
 use super::world::{Event, Heard, Input, MS, Micros, Number, World};
 use super::{copies, operator, owners, pipeline};
-use raftkv::kv::{
+use raftkv_kv::{
     Answer, Command, Condition, Expiry, FailureCode, Found, Outcome, ReadOp, Refusal, Request,
     RequestId, StepBuffer, TimeCondition, TimedOp, Transaction, TransactionStep, Value,
     WatchedBuffer, WriteOp,
 };
-use raftkv::node::Routing;
-use raftkv::raft::Index;
+use raftkv_node::Routing;
+use raftkv_raft::Index;
 use std::rc::Rc;
 
 /// One attempt of one client. The lowest byte is the client's number.

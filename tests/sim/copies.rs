@@ -7,9 +7,9 @@ use super::clients::Ticket;
 use super::faults::Fault;
 use super::reference::all_keys_at;
 use super::world::{Event, Heard, Input, MS, Micros, Number, World};
-use raftkv::kv::{Answer, BackupPart, BackupRequest, Found, Range, ReadOp, Request};
-use raftkv::node::Routing;
-use raftkv::raft::{Index, Term};
+use raftkv_kv::{Answer, BackupPart, BackupRequest, Found, Range, ReadOp, Request};
+use raftkv_node::Routing;
+use raftkv_raft::{Index, Term};
 
 /// The lowest byte of its tickets. Clients have their number there.
 const MARK: u64 = 0xfc;

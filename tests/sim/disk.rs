@@ -6,7 +6,7 @@
 
 use crate::device::{Device, RequestId};
 use crate::support::mem_disk::{Counts, Files, MemDisk, SECTOR_BYTES, SyncScope, Unsynced};
-use raftkv::wal::{Disk, DiskRequest, IDLE_TAIL_MARK, InFlight, SET_ASIDE};
+use raftkv_wal::{Disk, DiskRequest, IDLE_TAIL_MARK, InFlight, SET_ASIDE};
 use std::cell::{RefCell, RefMut};
 use std::io;
 use std::path::PathBuf;

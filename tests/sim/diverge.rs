@@ -5,9 +5,9 @@ use super::faults::Swarm;
 use super::image::{newest_snapshot, snapshot_name};
 use super::world::{CALM_MAX, Ending, Health, MS, Number, SECOND, World};
 use crate::support::mem_disk::MemDisk;
-use raftkv::kv::{Command, Machine, WriteOp};
-use raftkv::raft::{Entry, Index, Payload, Position};
-use raftkv::wal::{Disk, SnapshotKind, Wal};
+use raftkv_kv::{Command, Machine, WriteOp};
+use raftkv_raft::{Entry, Index, Payload, Position};
+use raftkv_wal::{Disk, SnapshotKind, Wal};
 
 /// With these clients, the nodes have compared their digests within this simulated time.
 const COMPARED_WITHIN: u64 = 60 * SECOND;

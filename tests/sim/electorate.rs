@@ -9,7 +9,7 @@
 //! have lost their disk and returned do not count.
 
 use super::invariants::Judge;
-use raftkv::raft::{Entry, Index, Membership, NodeId, Payload, Raft, Term, number, quorum};
+use raftkv_raft::{Entry, Index, Membership, NodeId, Payload, Raft, Term, number, quorum};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 

@@ -4,8 +4,8 @@
 use super::disk::has_tail_in_use;
 use super::faults::Fault;
 use super::world::{Health, Number, World};
-use raftkv::node::Node;
-use raftkv::raft::{Membership, NodeId, number};
+use raftkv_node::Node;
+use raftkv_raft::{Membership, NodeId, number};
 
 /// In a run with the setting, one process out of this many lacks it.
 const PROCESSES_PER_ONE_WITHOUT: u32 = 8;

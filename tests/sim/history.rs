@@ -3,11 +3,11 @@
 use super::clients::Record;
 use super::revisions::{Swap, without_header};
 use super::world::World;
-use raftkv::kv::{
+use raftkv_kv::{
     Answer, Command, Expiry, Found, Outcome, ReadOp, Refusal, Request, StepOutcome, TimedOp,
     TransactionStep, WriteOp,
 };
-use raftkv::linearizable::{self, Call, Op, Res};
+use raftkv_linearizable::{self as linearizable, Call, Op, Res};
 
 /// States that the search for an order may visit for one key. If it needs more, only the check of each
 /// answer against the log counts.

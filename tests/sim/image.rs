@@ -1,9 +1,9 @@
 //! What a node has in memory or on its disk, in a form that the judge can compare.
 
 use super::disk::SimDisk;
-use raftkv::raft::{HardState, Index, Position, Raft, Term};
-use raftkv::replica::Replica;
-use raftkv::wal::Recovered;
+use raftkv_raft::{HardState, Index, Position, Raft, Term};
+use raftkv_replica::Replica;
+use raftkv_wal::Recovered;
 use std::fmt;
 
 /// By log matching, the terms of a log say everything about its entries.

@@ -8,9 +8,9 @@
 
 use super::network::ConnId;
 use super::world::{Input, Number, World};
-use raftkv::node::Routing;
-use raftkv::protocol::binary::peer;
-use raftkv::raft::number;
+use raftkv_node::Routing;
+use raftkv_protocol::binary::peer;
+use raftkv_raft::number;
 
 /// If there is much to read, one turn out of this many leaves something unread.
 const TURNS_PER_LATE_READ: u32 = 8;

@@ -16,10 +16,10 @@ use super::electorate::Electorates;
 use super::image::{Image, same_up_to, term_in};
 use super::model::Model;
 use super::reference::{Read, Reference};
-use raftkv::kv::Seen;
-use raftkv::node::Node;
-use raftkv::raft::payload::put_payload;
-use raftkv::raft::{Entry, HardState, Index, Membership, NodeId, Position, Raft, Term, number};
+use raftkv_kv::Seen;
+use raftkv_node::Node;
+use raftkv_raft::payload::put_payload;
+use raftkv_raft::{Entry, HardState, Index, Membership, NodeId, Position, Raft, Term, number};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
@@ -400,7 +400,7 @@ fn payload_hash(entry: &Entry) -> u64 {
 
 /// The history reaches up to the newest revision, which is applied. So a watch of what comes next can
 /// always begin, and so can one at the revision that a cancelled watch is told.
-fn check_revision_bounds(id: NodeId, machine: &raftkv::kv::Machine) {
+fn check_revision_bounds(id: NodeId, machine: &raftkv_kv::Machine) {
     let (store, applied) = (machine.store(), machine.applied());
     let (first, revision) = (store.compact_revision(), store.revision());
     assert!(revision <= applied, "node {id:x} has revision {revision} at {applied}");

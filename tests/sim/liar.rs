@@ -8,11 +8,11 @@
 
 use super::faults::Fault;
 use super::world::{Input, Number, World};
-use raftkv::kv::Request;
-use raftkv::node::{DiskSpace, NodeMessage, Standing};
-use raftkv::protocol::binary::forward::of_fields;
-use raftkv::protocol::binary::peer;
-use raftkv::raft::{
+use raftkv_kv::Request;
+use raftkv_node::{DiskSpace, NodeMessage, Standing};
+use raftkv_protocol::binary::forward::of_fields;
+use raftkv_protocol::binary::peer;
+use raftkv_raft::{
     AppendOutcome, Entry, INDEX_JUMP_MAX, Index, Message, NodeId, Payload, Raft, TERM_MAX, Term,
     number,
 };

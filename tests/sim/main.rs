@@ -14,14 +14,14 @@
 //!
 //! # What no run of `Replica` reaches
 //!
-//! - The real disk, and the file `leave`: `tests/e2e/cluster/`, `tests/core/wal/`,
+//! - The real disk, and the file `leave`: `tests/e2e/cluster/`, `src/wal/tests/`,
 //!   `tests/core/replica/`.
 //! - Users, limits of clients, questions about leases, full queues, long searches and expensive
 //!   entries: `tests/core/node/requests/`, `tests/core/kv/`, `tests/e2e/redis/`.
 //! - Nodes of older versions or with other limits: `tests/e2e/upgrades/`, `tests/core/node/requests/`.
 //! - Directories of other nodes or newer versions, a lost majority, and snapshots of more than one
-//!   block: `tests/core/wal/`, `tests/core/recover.rs`.
-//! - Rare refusals of membership changes and leadership transfers: `tests/core/raft/extensions/`.
+//!   block: `src/wal/tests/`, `tests/core/recover.rs`.
+//! - Rare refusals of membership changes and leadership transfers: `src/raft/tests/extensions/`.
 //! - Messages for people, and metrics: `tests/e2e/http/`, `tests/e2e/cluster/why.rs`.
 //!
 //! A replica that diverges is no random fault; `diverge.rs` has its scenarios.
@@ -100,6 +100,10 @@ mod world;
 use faults::Counts;
 use seeds::say;
 use world::{Report, run};
+
+/// The allocator of `srvraft`. A simulator spends much of its time in glibc's.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Runs if `SIM_RUNS` does not say otherwise.
 const RUNS: u64 = 50;

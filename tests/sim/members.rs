@@ -4,7 +4,7 @@ use super::electorate::News;
 use super::faults::Fault;
 use super::world::{Ending, Event, Host, MS, Number, SECOND, TICK, World};
 use crate::support::mem_disk::Files;
-use raftkv::raft::{number, quorum};
+use raftkv_raft::{number, quorum};
 
 /// A process that was told to stop.
 #[derive(Debug, Clone, Copy)]

@@ -8,12 +8,12 @@
 use super::faults::{Counts, Fault};
 use super::redis::{Job, RedisModel};
 use super::revisions::{Swap, without_header};
-use raftkv::kv::{
-    self, Answer, Command, Condition, Expiry, Found, LeaseChange, LeaseId, Outcome, Range, ReadOp,
-    Refusal, Request, RequestId, SESSION_VALUE_BYTES_MAX, Stay, StepOutcome, TimeCondition,
+use raftkv_kv::{
+    self as kv, Answer, Command, Condition, Expiry, Found, LeaseChange, LeaseId, Outcome, Range,
+    ReadOp, Refusal, Request, RequestId, SESSION_VALUE_BYTES_MAX, Stay, StepOutcome, TimeCondition,
     TimedOp, Transaction, TransactionStep, WriteOp,
 };
-use raftkv::raft::{Bytes, Entry, Index, Payload};
+use raftkv_raft::{Bytes, Entry, Index, Payload};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 

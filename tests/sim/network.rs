@@ -9,14 +9,14 @@
 use super::faults::{Fault, NODES_MAX, Swarm};
 use super::turn::{CLUSTER_ID, address, name};
 use super::world::{Event, Input, MS, Micros, Number, World};
-use raftkv::kv::Limits;
-use raftkv::node::{NodeMessage, Peer, Standing};
-use raftkv::protocol::binary::hello::{
+use raftkv_kv::Limits;
+use raftkv_node::{NodeMessage, Peer, Standing};
+use raftkv_protocol::binary::hello::{
     self, Hello, RefusedCode, Speaker, VERSION_MAX, VERSION_MIN, Welcome,
 };
-use raftkv::protocol::binary::peer;
-use raftkv::raft::{NodeId, node_id, number};
-use raftkv::wal::Identity;
+use raftkv_protocol::binary::peer;
+use raftkv_raft::{NodeId, node_id, number};
+use raftkv_wal::Identity;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 

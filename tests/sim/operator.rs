@@ -5,9 +5,9 @@ use super::clients::Ticket;
 use super::faults::{Fault, Strike};
 use super::turn::name;
 use super::world::{Event, Heard, Input, MS, Number, World};
-use raftkv::kv::{Answer, MemberRequest, Request};
-use raftkv::node::Routing;
-use raftkv::raft::{Index, Membership, number};
+use raftkv_kv::{Answer, MemberRequest, Request};
+use raftkv_node::Routing;
+use raftkv_raft::{Index, Membership, number};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The lowest byte of an operator's ticket. Clients have their number there.

@@ -4,11 +4,11 @@
 use super::clients::Ticket;
 use super::faults::Fault;
 use super::world::{Event, Heard, Input, MS, Micros, World};
-use raftkv::kv::{
+use raftkv_kv::{
     Answer, Command, Condition, Expiry, Found, LeaseChange, LeaseId, LeaseRequest, Outcome,
     Request, TimedOp, WriteOp,
 };
-use raftkv::node::Routing;
+use raftkv_node::Routing;
 use std::collections::BTreeMap;
 
 /// The lowest byte of their tickets. Clients have their number there.

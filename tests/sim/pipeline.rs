@@ -4,9 +4,9 @@
 use super::clients::Ticket;
 use super::faults::Fault;
 use super::world::{Event, Heard, Input, Micros, Number, World};
-use raftkv::kv::{Answer, Command, Request, WriteOp};
-use raftkv::node::{Routing, Sequence};
-use raftkv::raft::{Bytes, Index};
+use raftkv_kv::{Answer, Command, Request, WriteOp};
+use raftkv_node::{Routing, Sequence};
+use raftkv_raft::{Bytes, Index};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The lowest byte of its tickets. Clients have their number there.

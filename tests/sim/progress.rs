@@ -6,10 +6,10 @@ use super::faults::Fault;
 use super::image::newest_snapshot;
 use super::network::ConnId;
 use super::world::{Health, MS, Number, World};
-use raftkv::node::{DiskSpace, NodeMessage};
-use raftkv::raft::{Message, Position, Term};
-use raftkv::replica::Replica;
-use raftkv::wal::SnapshotKind;
+use raftkv_node::{DiskSpace, NodeMessage};
+use raftkv_raft::{Message, Position, Term};
+use raftkv_replica::Replica;
+use raftkv_wal::SnapshotKind;
 use std::collections::BTreeMap;
 
 /// The newest piece of a snapshot on its way from one node to another.

@@ -5,10 +5,10 @@ use super::disk::SimDisk;
 use super::faults::Fault;
 use super::image::{Image, newest_snapshot, snapshot_name};
 use super::invariants::{Judge, View};
-use raftkv::node::NodeMessage;
-use raftkv::raft::{AppendOutcome, HardState, Index, Message, NodeId, Position, Term};
-use raftkv::replica::Replica;
-use raftkv::wal::{Recovered, SnapshotKind};
+use raftkv_node::NodeMessage;
+use raftkv_raft::{AppendOutcome, HardState, Index, Message, NodeId, Position, Term};
+use raftkv_replica::Replica;
+use raftkv_wal::{Recovered, SnapshotKind};
 
 impl Judge {
     /// What a recovery of the durable bytes has to find. It may find held entries too, or the whole

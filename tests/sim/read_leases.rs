@@ -8,9 +8,9 @@
 
 use super::faults::{Fault, Swarm};
 use super::world::{Ending, Event, Input, MS, Micros, Number, SECOND, World};
-use raftkv::kv::{Answer, Request};
-use raftkv::node::Node;
-use raftkv::raft::{CLOCK_DRIFT_PERCENT_MAX, Index, PROMISE_MAX};
+use raftkv_kv::{Answer, Request};
+use raftkv_node::Node;
+use raftkv_raft::{CLOCK_DRIFT_PERCENT_MAX, Index, PROMISE_MAX};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 

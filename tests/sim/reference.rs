@@ -2,11 +2,11 @@
 //! Every replica must have the same state at the same index.
 
 use super::revisions::without_header;
-use raftkv::kv::EtcdError;
-use raftkv::kv::etcd::Event;
-use raftkv::kv::{Budget, Failure, Found, Machine, Outcome, ReadOp, Store};
-use raftkv::raft::{Entry, Index, NodeId, Position, Term};
-use raftkv::util::protobuf::put_number;
+use raftkv_kv::EtcdError;
+use raftkv_kv::etcd::Event;
+use raftkv_kv::{Budget, Failure, Found, Machine, Outcome, ReadOp, Store};
+use raftkv_raft::{Entry, Index, NodeId, Position, Term};
+use raftkv_util::protobuf::put_number;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -137,7 +137,7 @@ impl Reference {
         }
         let whole = snapshot_of(&mut self.snapshotter);
         // This loader leaves the history out.
-        let mut loader = raftkv::kv::Loader::default();
+        let mut loader = raftkv_kv::Loader::default();
         loader.feed(&whole).expect("a sound snapshot");
         let state = snapshot_of(&mut loader.finish().expect("a whole snapshot"));
         assert!(whole.starts_with(&state), "the state at {index} changes when it is loaded");

@@ -1,9 +1,9 @@
 //! Transactions of etcd's clients: a key gets a value if nobody has changed it since the client looked.
 //! Some also delete a range, and are applied over several turns.
 
-use raftkv::kv::{Command, EtcdTxn, Outcome};
-use raftkv::raft::Index;
-use raftkv::util::protobuf::{Fields, put_bytes, put_message, put_nested, put_number};
+use raftkv_kv::{Command, EtcdTxn, Outcome};
+use raftkv_raft::Index;
+use raftkv_util::protobuf::{Fields, put_bytes, put_message, put_nested, put_number};
 
 /// The answers have only numbers.
 const ANSWER_BYTES_MAX: u32 = 1000;

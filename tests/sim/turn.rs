@@ -9,12 +9,12 @@ use super::progress::Before;
 use super::world::{
     CrashPoint, Ending, Event, Health, Host, Input, MS, Number, Process, State, TICK, World,
 };
-use raftkv::kv::Limits;
-use raftkv::node::{self, DiskSpace, NodeMessage, TurnOutput};
-use raftkv::protocol::binary::peer;
-use raftkv::raft::{self, Distrust, Index, Message, NodeId, Waits, node_id};
-use raftkv::replica::{Replica, ReplicaError, SendPoint};
-use raftkv::wal::{Disk, Identity, Recovered, SnapshotKind, Wal, WalConfig, WalError};
+use raftkv_kv::Limits;
+use raftkv_node::{self as node, DiskSpace, NodeMessage, TurnOutput};
+use raftkv_protocol::binary::peer;
+use raftkv_raft::{self as raft, Distrust, Index, Message, NodeId, Waits, node_id};
+use raftkv_replica::{Replica, ReplicaError, SendPoint};
+use raftkv_wal::{Disk, Identity, Recovered, SnapshotKind, Wal, WalConfig, WalError};
 
 /// In the hello of all these nodes.
 pub const CLUSTER_ID: u64 = 7;

@@ -15,11 +15,11 @@ use super::progress::Transfers;
 use super::read_leases::Clock;
 use super::schedule::Schedule;
 use super::trace::Trace;
-use raftkv::kv::{Answer, Request};
-use raftkv::node::{Peer, Routing, TurnOutput};
-use raftkv::raft::{NodeId, node_id};
-use raftkv::replica::Replica;
-use raftkv::wal::Identity;
+use raftkv_kv::{Answer, Request};
+use raftkv_node::{Peer, Routing, TurnOutput};
+use raftkv_raft::{NodeId, node_id};
+use raftkv_replica::Replica;
+use raftkv_wal::Identity;
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 

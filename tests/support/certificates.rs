@@ -1,6 +1,6 @@
 //! Certificates for tests, made by `cltraft certs` as users make them.
 
-use raftkv::net::tls::{Pem, TlsCredentials};
+use raftkv_net::tls::{Pem, TlsCredentials};
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;

@@ -1,7 +1,7 @@
 //! The examples of `wire-protocol.md`, and of `wire-examples.md` beside this file, as bytes.
 
-use raftkv::protocol::binary::frame::{FrameStep, MAGIC, next_frame};
-use raftkv::protocol::binary::hello::HELLO_BYTES_MAX;
+use raftkv_protocol::binary::frame::{FrameStep, MAGIC, next_frame};
+use raftkv_protocol::binary::hello::HELLO_BYTES_MAX;
 
 /// Between clients and nodes.
 pub const CLIENTS: &str = include_str!("../../wire-protocol.md");

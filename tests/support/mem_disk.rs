@@ -1,9 +1,9 @@
 //! A disk in memory that only keeps the promises of `Disk`. Any combination of unsynced sectors and
 //! names may survive a power cut, and any operation can be made to fail.
 
-#![allow(dead_code, reason = "`core` and `sim` each use a part")]
+#![allow(dead_code, reason = "`core`, `sim` and `wal` each use a part")]
 
-use raftkv::wal::Disk;
+use raftkv_wal::Disk;
 use std::cell::{RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -1,13 +1,13 @@
 //! A server that speaks the real protocol and does what a test says.
 
-use raftkv::kv::{
+use raftkv_kv::{
     Answer, Command, Failure, FailureCode, Found, LeaderHint, MemberRequest, Outcome, Range,
     ReadOp, Request, WriteOp,
 };
-use raftkv::node::Standing;
-use raftkv::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
-use raftkv::protocol::binary::frame::{FrameStep, MAGIC, next_frame, put_frame};
-use raftkv::protocol::binary::hello::{
+use raftkv_node::Standing;
+use raftkv_protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
+use raftkv_protocol::binary::frame::{FrameStep, MAGIC, next_frame, put_frame};
+use raftkv_protocol::binary::hello::{
     Hello, HelloReply, Refused, RefusedCode, VERSION_MAX, Welcome,
 };
 use std::collections::BTreeMap;

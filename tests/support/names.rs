@@ -1,6 +1,6 @@
 //! A small name server, and files that tell a resolver about it.
 
-use raftkv::net::ResolverConfig;
+use raftkv_net::ResolverConfig;
 use simple_dns::rdata::{A, AAAA, RData};
 use simple_dns::{CLASS, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE};
 use std::collections::BTreeMap;

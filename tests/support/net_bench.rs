@@ -1,7 +1,7 @@
 //! Drives a [`Net`] from the test's own thread. No helper waits for a fixed time. Each one turns the
 //! loop until something has happened, and fails after [`PATIENCE`].
 
-use raftkv::net::{ConnId, Net, NetConfig, NetEvent, PeerAddress, ResolverConfig};
+use raftkv_net::{ConnId, Net, NetConfig, NetEvent, PeerAddress, ResolverConfig};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag::register_conditional_default;
 use std::collections::VecDeque;

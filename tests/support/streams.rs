@@ -1,9 +1,9 @@
 //! Cuts a stream as a connection does: it keeps bytes in an inbox, and takes messages from its front.
 //! The limits are small, so that short streams exceed them.
 
-use raftkv::protocol::binary::frame::{FrameError, FrameStep, HEADER_BYTES, Skip, next_frame};
-use raftkv::protocol::http1::{self, HttpStep};
-use raftkv::protocol::redis::resp::{
+use raftkv_protocol::binary::frame::{FrameError, FrameStep, HEADER_BYTES, Skip, next_frame};
+use raftkv_protocol::http1::{self, HttpStep};
+use raftkv_protocol::redis::resp::{
     ProtocolError, SkipCommand, TextLimits, TextStep, next_command,
 };
 

@@ -1,8 +1,10 @@
 //! What a log should hold, and short ways to write one.
 
+#![allow(dead_code, reason = "`core` and `wal` each use a part")]
+
 use crate::support::mem_disk::{Files, MemDisk};
-use raftkv::raft::{Entry, HardState, Index, NodeId, Payload, Position, Term};
-use raftkv::wal::{Disk, Recovered, Wal, WalConfig, WalError};
+use raftkv_raft::{Entry, HardState, Index, NodeId, Payload, Position, Term};
+use raftkv_wal::{Disk, Recovered, Wal, WalConfig, WalError};
 
 pub fn config(segment_bytes: u64) -> WalConfig {
     WalConfig { segment_bytes, salt_seed: 7 }

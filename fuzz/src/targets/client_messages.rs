@@ -2,10 +2,10 @@
 //! frame.
 
 use super::reply::check_reply;
-use raftkv::protocol::binary::client::{
+use raftkv_protocol::binary::client::{
     ReplyBody, ReplyFrame, RequestBody, RequestFrame, request_id,
 };
-use raftkv::protocol::{Limits, redis};
+use raftkv_protocol::{Limits, redis};
 
 /// A message has one encoding, so what was decoded is encoded to the same bytes.
 pub fn run(payload: &[u8]) {

@@ -4,12 +4,12 @@
 //! From 2 on: a command that the next bytes choose.
 
 use super::input::Input;
-use raftkv::kv::{
+use raftkv_kv::{
     Blobs, Command, Condition, EXPIRES_AT_MAX, Executed, Expiry, FIRST_LEVEL, Found, Machine,
     Outcome, ReadOp, Refusal, RequestId, SESSION_VALUE_BYTES_MAX, Stay, StepOutcome, TimeCondition,
     TimedOp, Transaction, TransactionStep, WriteOp, parse_integer,
 };
-use raftkv::raft::{Entry, Index, Payload};
+use raftkv_raft::{Entry, Index, Payload};
 use std::collections::BTreeMap;
 
 pub fn run(input: &[u8]) {

@@ -1,8 +1,8 @@
 //! Two state machines for JSON commands. One pauses wherever it can, and both must agree.
 
-use raftkv::kv::{Budget, Command, Found, Machine, NEWEST_LEVEL, Outcome, Request};
-use raftkv::protocol::redis::store_request;
-use raftkv::raft::{Entry, Membership, Payload};
+use raftkv_kv::{Budget, Command, Found, Machine, NEWEST_LEVEL, Outcome, Request};
+use raftkv_protocol::redis::store_request;
+use raftkv_raft::{Entry, Membership, Payload};
 use std::rc::Rc;
 
 pub struct Documents([Machine; 2]);

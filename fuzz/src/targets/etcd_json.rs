@@ -3,8 +3,8 @@
 //! Input: a method, then the request as JSON. The same bytes are also read as an answer.
 
 use super::input::Input;
-use raftkv::protocol::etcd::{Method, Schema, from_json, to_json};
-use raftkv::util::json::Json;
+use raftkv_protocol::etcd::{Method, Schema, from_json, to_json};
+use raftkv_util::json::Json;
 
 const METHODS: [Method; 8] = [
     Method::Txn,

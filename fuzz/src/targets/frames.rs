@@ -4,8 +4,8 @@
 
 use super::input::{Input, Pieces};
 use crate::support::streams::{FRAME_LIMIT, cut_frames};
-use raftkv::protocol::binary::frame::{HEADER_BYTES, MAGIC};
-use raftkv::protocol::sniff::{Sniffed, sniff};
+use raftkv_protocol::binary::frame::{HEADER_BYTES, MAGIC};
+use raftkv_protocol::sniff::{Sniffed, sniff};
 
 pub fn run(input: &[u8]) {
     let mut input = Input::new(input);

@@ -1,11 +1,11 @@
 //! The first message of each side, and whether the other accepts it. Input: the payload of a frame.
 
-use raftkv::node::Standing;
-use raftkv::protocol::binary::hello::{
+use raftkv_node::Standing;
+use raftkv_protocol::binary::hello::{
     HELLO_BYTES_MAX, Hello, HelloReply, REASON_BYTES_MAX, VERSION_MAX, VERSION_MIN, WelcomingNode,
     judge, judge_welcome,
 };
-use raftkv::raft::{Membership, node_id};
+use raftkv_raft::{Membership, node_id};
 
 pub fn run(payload: &[u8]) {
     let peers = [1, 2].map(|node| (node, format!("raft-{node}"))).into();

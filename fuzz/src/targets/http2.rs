@@ -4,7 +4,7 @@
 //! Input: three lengths of pieces, the stream.
 
 use super::input::{Input, Pieces};
-use raftkv::protocol::http2::{Http2, Http2Event, Http2Step, STREAMS_MAX, StreamId};
+use raftkv_protocol::http2::{Http2, Http2Event, Http2Step, STREAMS_MAX, StreamId};
 
 /// What the application may write after each frame.
 const ROOM: usize = 1000;

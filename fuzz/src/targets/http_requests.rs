@@ -5,7 +5,7 @@
 
 use super::input::{Input, Pieces};
 use crate::support::streams::{Asked, cut_requests};
-use raftkv::protocol::http1::{AfterAnswer, PLAIN_TEXT, Response, Status, put_error};
+use raftkv_protocol::http1::{AfterAnswer, PLAIN_TEXT, Response, Status, put_error};
 
 pub fn run(input: &[u8]) {
     let mut input = Input::new(input);

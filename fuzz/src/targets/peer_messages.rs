@@ -1,7 +1,7 @@
 //! Messages from other nodes. Input: the payload of a frame.
 
-use raftkv::node::NodeMessage;
-use raftkv::protocol::binary::peer;
+use raftkv_node::NodeMessage;
+use raftkv_protocol::binary::peer;
 
 /// What was decoded is encoded to the same bytes. Only a forward has a shorter type, which leaves out
 /// fields that are 0.

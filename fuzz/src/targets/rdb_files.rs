@@ -1,6 +1,6 @@
 //! The files that `cltraft import --from-rdb` reads, and that a Redis sends to `--follow`.
 
-use raftkv::kv::rewrite_rdb;
+use raftkv_kv::rewrite_rdb;
 
 /// It makes no difference where a file is cut into pieces, and an export of its keys reads back the same.
 pub fn run(input: &[u8]) {

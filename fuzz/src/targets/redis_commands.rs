@@ -3,9 +3,9 @@
 //!
 //! Input: lines. The first byte of each chooses the database, and the rest are words between spaces.
 
-use raftkv::kv::{Budget, Command, Loader, Machine, Request};
-use raftkv::protocol::redis::store_request;
-use raftkv::raft::{Entry, Payload};
+use raftkv_kv::{Budget, Command, Loader, Machine, Request};
+use raftkv_protocol::redis::store_request;
+use raftkv_raft::{Entry, Payload};
 
 const DATABASES: u8 = 16;
 const ANSWER_BYTES_MAX: usize = 64 * 1024;

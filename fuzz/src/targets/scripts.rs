@@ -6,10 +6,10 @@
 
 use super::input::Input;
 use super::reply::check_reply;
-use raftkv::kv::{Db, Limits};
-use raftkv::protocol::redis::Call;
-use raftkv::protocol::redis::resp::Version;
-use raftkv::script::{
+use raftkv_kv::{Db, Limits};
+use raftkv_protocol::redis::Call;
+use raftkv_protocol::redis::resp::Version;
+use raftkv_script::{
     CallHost, Inputs, KnownKeys, Ran, SCRIPT_MEMORY_MAX, SCRIPT_TIME_MAX, Script, Scripts,
     convert_reply,
 };
@@ -284,7 +284,7 @@ pub fn eval(scripts: &mut Scripts, text: Vec<u8>, version: Version) -> Vec<u8> {
     match scripts.run_in(version, &Rc::new(Script::new(text)), &inputs, known, &mut Anybody) {
         Ok(Ran::Done(done)) => done.reply,
         Ok(Ran::Needs(keys)) => panic!("all keys are known, but it needs {keys:?}"),
-        Err(error) => raftkv::protocol::redis::resp::error_reply(&error),
+        Err(error) => raftkv_protocol::redis::resp::error_reply(&error),
     }
 }
 

@@ -2,7 +2,7 @@
 //! `replay_searches` describes the input. It also checks that a definition parses from its canonical
 //! words, and that an index is empty once its keys are gone.
 
-use raftkv::kv::replay_searches;
+use raftkv_search::replay_searches;
 
 /// It makes no difference where indexing and searching pause.
 pub fn run(input: &[u8]) {

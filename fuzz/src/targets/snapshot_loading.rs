@@ -9,11 +9,11 @@ use super::commands::choose_payload;
 use super::input::{Input, Pieces};
 use crate::support::mem_disk::{Files, MemDisk};
 use crate::support::wal_model as model;
-use raftkv::kv::{Command, Condition, Expiry, Loader, Machine, TimedOp, WriteOp};
-use raftkv::raft::payload::put_membership;
-use raftkv::raft::{Entry, Index, Membership, Payload, Position};
-use raftkv::util::codec::{Reader, put_sized, put_u8, put_u64};
-use raftkv::wal::{Recovered, SnapshotKind, Wal, WalError};
+use raftkv_kv::{Command, Condition, Expiry, Loader, Machine, TimedOp, WriteOp};
+use raftkv_raft::payload::put_membership;
+use raftkv_raft::{Entry, Index, Membership, Payload, Position};
+use raftkv_util::codec::{Reader, put_sized, put_u8, put_u64};
+use raftkv_wal::{Recovered, SnapshotKind, Wal, WalError};
 
 const INJURIES: usize = 2;
 const SEGMENT_BYTES: u64 = 1024;

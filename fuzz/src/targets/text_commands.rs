@@ -6,10 +6,10 @@
 use super::input::{Input, Pieces};
 use super::reply::check_reply;
 use crate::support::streams::{Said, TEXT_LIMITS, cut_commands};
-use raftkv::kv::{Command, Request};
-use raftkv::protocol::Limits;
-use raftkv::protocol::redis::resp::{TextStep, next_command, put_array, put_bulk, put_error};
-use raftkv::protocol::redis::{self, Action, Call, Local};
+use raftkv_kv::{Command, Request};
+use raftkv_protocol::Limits;
+use raftkv_protocol::redis::resp::{TextStep, next_command, put_array, put_bulk, put_error};
+use raftkv_protocol::redis::{self, Action, Call, Local};
 
 pub fn run(input: &[u8]) {
     let mut input = Input::new(input);

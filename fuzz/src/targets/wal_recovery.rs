@@ -8,7 +8,7 @@
 use super::input::Input;
 use crate::support::mem_disk::{Files, MemDisk, SECTOR_BYTES};
 use crate::support::wal_model::{self as model, Batch, Model, command, hard_state, noop};
-use raftkv::wal::{Recovered, Wal, WalError};
+use raftkv_wal::{Recovered, Wal, WalError};
 use std::ops::Range;
 
 /// A batch's CRC32C always finds three flipped bits, but not always four.

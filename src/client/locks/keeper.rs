@@ -2,10 +2,10 @@
 //! revoked lease or a deleted key is noticed at once.
 
 use super::{LockError, POLL_INTERVAL};
-use crate::client::{Client, ClientConfig, ClientError};
-use crate::kv::LeaseId;
-use crate::protocol::etcd::queue::QueuePosition;
-use crate::raft::Index;
+use crate::{Client, ClientConfig, ClientError};
+use raftkv_kv::LeaseId;
+use raftkv_protocol::etcd::queue::QueuePosition;
+use raftkv_raft::Index;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};

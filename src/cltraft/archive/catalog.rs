@@ -2,7 +2,7 @@
 
 use super::format::{LogName, ObjectName, PartName, StateName};
 use super::target::{Stored, Target};
-use crate::raft::Index;
+use raftkv_raft::Index;
 use std::ops::{ControlFlow, Range};
 
 #[derive(Debug, Default)]

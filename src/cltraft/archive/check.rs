@@ -5,14 +5,14 @@ use super::format::PartName;
 use super::holdings::Depth;
 use super::reading::{Archive, usable_catalogs};
 use super::target;
-use crate::cltraft::backup::history::{despite_removals, shown};
-use crate::cltraft::command_line::units::format_bytes;
-use crate::cltraft::commands::{CliError, To, nothing_done};
-use crate::cltraft::progress::ProgressLine;
-use crate::cltraft::{Exit, complain};
-use crate::kv::{Envelope, SnapshotSummary};
-use crate::raft::Index;
-use crate::util::json::Object;
+use crate::backup::history::{despite_removals, shown};
+use crate::command_line::units::format_bytes;
+use crate::commands::{CliError, To, nothing_done};
+use crate::progress::ProgressLine;
+use crate::{Exit, complain};
+use raftkv_kv::{Envelope, SnapshotSummary};
+use raftkv_raft::Index;
+use raftkv_util::json::Object;
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
@@ -112,7 +112,7 @@ fn json_of(clusters: &[Checked]) -> Object {
 }
 
 /// A gap makes the status 1.
-pub(in crate::cltraft) fn check(place: &Path, to: &mut To<'_>) -> Result<Exit, CliError> {
+pub(crate) fn check(place: &Path, to: &mut To<'_>) -> Result<Exit, CliError> {
     let clusters = read_clusters(place).map_err(nothing_done)?;
     to.say(|| clusters.iter().map(|it| text_of(place, it)).collect(), || json_of(&clusters))?;
     let mut exit = Exit::Done;

@@ -10,12 +10,12 @@ use super::lineage;
 use super::run::ClientSource;
 use super::states::{CopiedState, Size, copy_state};
 use super::target::{PutError, Stored};
-use crate::client::Client;
-use crate::cltraft::command_line::backups::ArchivePlan;
-use crate::cltraft::command_line::units::format_bytes;
-use crate::cltraft::complain;
-use crate::raft::{Entry, Index};
-use crate::util::codec::Reader;
+use crate::command_line::backups::ArchivePlan;
+use crate::command_line::units::format_bytes;
+use crate::complain;
+use raftkv_client::Client;
+use raftkv_raft::{Entry, Index};
+use raftkv_util::codec::Reader;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -206,7 +206,7 @@ impl<'a> Archiver<'a> {
             time_ms: 0,
             caught_up_ms: 0,
             // An archive that never gets its first snapshot must count as late, too.
-            complete_ms: stored_ms.unwrap_or_else(crate::util::stamp::unix_ms),
+            complete_ms: stored_ms.unwrap_or_else(raftkv_host::stamp::unix_ms),
             unstored: Unstored { first: next, next, ..Unstored::default() },
             newest,
             is_in_doubt: true,

@@ -1,10 +1,10 @@
 //! The objects of an archive. wire-protocol.md has their names and their bytes.
 
-use crate::raft::payload::read_payload;
-use crate::raft::{Bytes, Entry, Index};
-use crate::util::codec::{Malformed, Reader, put_u64};
 use flate2::Compression;
 use flate2::bufread::{DeflateDecoder, DeflateEncoder};
+use raftkv_raft::payload::read_payload;
+use raftkv_raft::{Bytes, Entry, Index};
+use raftkv_util::codec::{Malformed, Reader, put_u64};
 use std::borrow::Cow;
 use std::fmt;
 use std::io::Read;
@@ -195,10 +195,7 @@ impl LogName {
     }
 }
 
-pub(in crate::cltraft) fn read_entries(
-    first: Index,
-    bytes: &[u8],
-) -> Result<Vec<Entry>, Malformed> {
+pub(crate) fn read_entries(first: Index, bytes: &[u8]) -> Result<Vec<Entry>, Malformed> {
     let (mut reader, mut entries) = (Reader::new(bytes), Vec::new());
     while !reader.is_empty() {
         let term = reader.u64("term of an entry")?;
@@ -247,7 +244,7 @@ mod tests {
         let (name, bytes) = (PartName { state, number: 1, is_last: false }, b"job ".repeat(1000));
         let object = name.encode(&bytes);
         assert!(object.len() < 200 && !PartName::is_bare(&object));
-        assert!(PartName::is_bare(&crate::protocol::binary::backup::MAGIC[..]));
+        assert!(PartName::is_bare(&raftkv_protocol::binary::backup::MAGIC[..]));
         assert_eq!(name.decode(&object), Ok(bytes));
         assert!(PartName { number: 2, ..name }.decode(&object).is_err());
     }

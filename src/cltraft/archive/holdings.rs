@@ -3,7 +3,7 @@
 use super::catalog::Catalog;
 use super::format::{LinkName, LogName, ObjectName};
 use super::target::{Stored, TEMPORARY, Target};
-use crate::raft::Index;
+use raftkv_raft::Index;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 

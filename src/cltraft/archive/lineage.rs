@@ -10,10 +10,10 @@ use super::holdings::{Depth, Holdings};
 use super::keeper::Keeper;
 use super::read_ahead::ReadAhead;
 use super::reading::PartReader;
-use crate::client::Client;
-use crate::cltraft::backup::file::BackupReader;
-use crate::kv::members_of_snapshot;
-use crate::raft::Membership;
+use crate::backup::file::BackupReader;
+use raftkv_client::Client;
+use raftkv_kv::members_of_snapshot;
+use raftkv_raft::Membership;
 use std::io::Read;
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! What the archiver tells the probes of its pod.
 
-use crate::cltraft::demo_client::probe::Probed;
-use crate::node::ARCHIVE_LAG_MAX;
+use crate::demo_client::probe::Probed;
+use raftkv_node::ARCHIVE_LAG_MAX;
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 

@@ -5,22 +5,22 @@ use super::format::PartName;
 use super::holdings::{Depth, Holdings};
 use super::read_ahead::ReadAhead;
 use super::target::{self, Stored, Target};
-use crate::cltraft::backup::file::{self, Contents};
-use crate::cltraft::backup::history::{History, shown};
-use crate::cltraft::command_line::backups::Before;
-use crate::cltraft::command_line::units::format_bytes;
-use crate::cltraft::complain;
-use crate::cltraft::progress::ProgressLine;
-use crate::kv::{Machine, check_members};
-use crate::raft::payload::take_level_mark;
-use crate::raft::{Entry, Index, Membership, Position};
+use crate::backup::file::{self, Contents};
+use crate::backup::history::{History, shown};
+use crate::command_line::backups::Before;
+use crate::command_line::units::format_bytes;
+use crate::complain;
+use crate::progress::ProgressLine;
+use raftkv_kv::{Machine, check_members};
+use raftkv_raft::payload::take_level_mark;
+use raftkv_raft::{Entry, Index, Membership, Position};
 use std::cell::{Ref, RefCell};
 use std::io::{self, Cursor, Read};
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
 
-pub(in crate::cltraft) struct Archive {
+pub(crate) struct Archive {
     objects: ReadAhead,
     /// It has the log after the newest snapshot, and grows backwards when more is needed.
     catalog: RefCell<Catalog>,

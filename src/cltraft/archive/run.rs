@@ -4,12 +4,12 @@ use super::follow::{Archiver, ERROR_PAUSE, Interruption};
 use super::keeper::Keeper;
 use super::readiness::Readiness;
 use super::target;
-use crate::client::{Client, ClientConfig};
-use crate::cltraft::command_line::backups::{ArchiveCommand, ArchivePlan};
-use crate::cltraft::commands::{CliError, nothing_done};
-use crate::cltraft::demo_client::probe;
-use crate::cltraft::signals::Signals;
-use crate::cltraft::{Exit, complain, until};
+use crate::command_line::backups::{ArchiveCommand, ArchivePlan};
+use crate::commands::{CliError, nothing_done};
+use crate::demo_client::probe;
+use crate::signals::Signals;
+use crate::{Exit, complain, until};
+use raftkv_client::{Client, ClientConfig};
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +35,7 @@ impl ClientSource<'_> {
     }
 }
 
-pub(in crate::cltraft) fn run(
+pub(crate) fn run(
     command: &ArchiveCommand,
     config: ClientConfig,
     read_config: &dyn Fn() -> Result<ClientConfig, String>,

@@ -4,8 +4,8 @@
 use super::follow::fetch;
 use super::format::{OBJECT_BYTES, PartName, StateName};
 use super::in_words;
-use crate::client::Client;
-use crate::cltraft::backup::take_from;
+use crate::backup::take_from;
+use raftkv_client::Client;
 use std::io::{self, Write};
 
 /// Stores an object under its name.

@@ -1,7 +1,7 @@
 //! Where an archive lies: named objects that appear whole or not at all.
 
 use super::s3::S3Target;
-use crate::util::private_files;
+use raftkv_host::private_files;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::ops::ControlFlow;
@@ -64,7 +64,7 @@ pub(super) fn split_cluster(place: &Path) -> (&Path, Option<u64>) {
 }
 
 /// Whether this names a directory or a bucket, and so no backup file.
-pub(in crate::cltraft) fn is_place(place: &Path) -> bool {
+pub(crate) fn is_place(place: &Path) -> bool {
     is_url(place) || split_cluster(place).0.is_dir()
 }
 

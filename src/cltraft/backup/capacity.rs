@@ -6,10 +6,10 @@
 use super::super::complain;
 use super::super::members::Listed;
 use super::records::longest_record;
-use crate::client::{Client, ClientError, ErrorCause, is_denial};
-use crate::cltraft::command_line::units::format_bytes;
-use crate::kv::collections::Collection;
-use crate::kv::{
+use crate::command_line::units::format_bytes;
+use raftkv_client::{Client, ClientError, ErrorCause, is_denial};
+use raftkv_kv::collections::Collection;
+use raftkv_kv::{
     Data, EXPIRY_BYTES, Evictable, EvictionPolicy, FLOOR_LEVEL, ITEM_BYTES, LEASES_MAX, LeaseId,
     Limits, SavedKey,
 };
@@ -40,7 +40,7 @@ const WRITE_OVERHEAD_BYTES: usize = 256;
 
 /// What some keys and leases take.
 #[derive(Default, Clone)]
-pub(in crate::cltraft) struct Footprint {
+pub(crate) struct Footprint {
     /// As `--store-bytes-max` counts.
     pub store_bytes: u64,
     snapshot_bytes: u64,
@@ -63,7 +63,7 @@ impl Footprint {
 
 /// The share of one key in a [`Footprint`].
 #[derive(Clone, Copy)]
-pub(in crate::cltraft) struct KeyFootprint {
+pub(crate) struct KeyFootprint {
     pub store_bytes: u64,
     snapshot_bytes: u64,
     largest_write: u32,
@@ -145,7 +145,7 @@ impl Status {
 }
 
 /// What a cluster can take.
-pub(in crate::cltraft) struct Capacity {
+pub(crate) struct Capacity {
     pub limits: Limits,
     leader: Status,
     store: Option<MemberLimit>,
@@ -211,7 +211,7 @@ impl Capacity {
             Some((rules, policy))
                 if rules.covers(
                     *policy,
-                    saved.db as crate::kv::redis::Db,
+                    saved.db as raftkv_kv::redis::Db,
                     &saved.key,
                     saved.stay(),
                 ) =>
@@ -323,27 +323,27 @@ impl Capacity {
 }
 
 /// Why `cltraft` changes nothing in a cluster below the floor.
-pub(in crate::cltraft) fn below_floor() -> String {
+pub(crate) fn below_floor() -> String {
     format!(
         "this needs feature level {FLOOR_LEVEL}: run `cltraft member level {FLOOR_LEVEL}` on 0.9.0, \
          or use the cltraft of the nodes' release"
     )
 }
 
-pub(in crate::cltraft) fn key_in_words(db: usize, key: &[u8]) -> String {
+pub(crate) fn key_in_words(db: usize, key: &[u8]) -> String {
     format!("\"{}\" in database {db}", key[..key.len().min(SHOWN_KEY_BYTES)].escape_ascii())
 }
 
-pub(in crate::cltraft) fn check_name(key: &[u8], limits: &Limits) -> Result<(), String> {
+pub(crate) fn check_name(key: &[u8], limits: &Limits) -> Result<(), String> {
     check_length("its name", key.len(), limits.key_bytes_max, "key")
 }
 
-pub(in crate::cltraft) fn check_value(bytes: usize, limits: &Limits) -> Result<(), String> {
+pub(crate) fn check_value(bytes: usize, limits: &Limits) -> Result<(), String> {
     check_length("its value", bytes, limits.value_bytes_max, "value")
 }
 
 /// The limit that applies to an argument of a command.
-pub(in crate::cltraft) fn check_element(bytes: usize, limits: &Limits) -> Result<(), String> {
+pub(crate) fn check_element(bytes: usize, limits: &Limits) -> Result<(), String> {
     check_length("an element", bytes, limits.value_bytes_max.max(limits.key_bytes_max), "value")
 }
 

@@ -6,10 +6,10 @@ use super::capacity::{Capacity, Footprint, KeyFootprint, MergePeaks};
 use super::records::is_record;
 use super::source::VerifiedBackup;
 use super::take;
-use crate::client::Client;
-use crate::cltraft::command_line::backups::OldKeys;
-use crate::kv::{Leases, SavedKey};
-use crate::util::stamp::unix_ms;
+use crate::command_line::backups::OldKeys;
+use raftkv_client::Client;
+use raftkv_host::stamp::unix_ms;
+use raftkv_kv::{Leases, SavedKey};
 use std::io;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 

@@ -1,11 +1,11 @@
 //! Reads and writes the file of a backup. `protocol/binary/backup.rs` has its format.
 
-use crate::kv::{KeyStream, Loader, Machine, SavedKey, SavedState, SnapshotSummary};
-use crate::protocol::binary::backup::{
+use raftkv_kv::{KeyStream, Loader, Machine, SavedKey, SavedState, SnapshotSummary};
+use raftkv_protocol::binary::backup::{
     BackupFile, BackupHeader, END, MAGIC, PLAIN, SEALED, SNAPSHOT, Seal, read_end,
 };
-use crate::protocol::binary::frame::{FrameStep, next_frame};
-use crate::util::codec::Malformed;
+use raftkv_protocol::binary::frame::{FrameStep, next_frame};
+use raftkv_util::codec::Malformed;
 use std::io::{self, Read, Write};
 use xxhash_rust::xxh3::Xxh3;
 
@@ -110,7 +110,7 @@ impl<W: Write> BackupWriter<W> {
     }
 
     /// Those of search indexes, once the head of the snapshot is added.
-    pub fn definitions(&self) -> crate::kv::Definitions {
+    pub fn definitions(&self) -> raftkv_kv::Definitions {
         self.keys.definitions().cloned().unwrap_or_default()
     }
 

@@ -25,13 +25,13 @@ use super::super::commands::{CliError, unless_enough};
 use super::super::{Exit, complain};
 use super::new_directory::{NewDirectory, not_done};
 use super::{name_of, past_state, read};
-use crate::client::Client;
-use crate::cltraft::command_line::args::{Options, Output};
-use crate::cltraft::command_line::backups::{FileName, FirstFolder};
-use crate::config::split_name;
-use crate::node::Standing;
-use crate::util::json::Object;
-use crate::wal::{Disk, FileDisk, holds_snapshot};
+use crate::command_line::args::{Options, Output};
+use crate::command_line::backups::{FileName, FirstFolder};
+use raftkv_client::Client;
+use raftkv_config::split_name;
+use raftkv_node::Standing;
+use raftkv_util::json::Object;
+use raftkv_wal::{Disk, FileDisk, holds_snapshot};
 use std::io::Write;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -97,7 +97,7 @@ fn begin_cluster(
     }
     let mut machine = match past_state(file, plan.before)? {
         Some((_, machine)) => machine,
-        None => read::<crate::kv::Machine>(file)?.1,
+        None => read::<raftkv_kv::Machine>(file)?.1,
     };
     directory.begin_cluster(&mut machine, &founders[0])?;
     Ok(Ok(machine.store().total_keys() as u64))

@@ -1,8 +1,8 @@
 //! Restores the libraries of Redis's functions, in one entry.
 
 use super::super::commands::{CliError, nothing_done};
-use crate::client::Client;
-use crate::kv::{AddPolicy, Functions, FunctionsChange, Limits};
+use raftkv_client::Client;
+use raftkv_kv::{AddPolicy, Functions, FunctionsChange, Limits};
 
 fn change(functions: &Functions, policy: AddPolicy) -> FunctionsChange {
     FunctionsChange::Add(policy, functions.libraries().cloned().collect())

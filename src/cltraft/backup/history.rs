@@ -2,14 +2,14 @@
 //! archive has.
 
 use super::time_search::{Reached, TimeSearch};
-use crate::cltraft::archive::{Archive, is_place};
-use crate::cltraft::command_line::backups::{Before, FileName};
-use crate::cltraft::complain;
-use crate::cltraft::progress::ProgressLine;
-use crate::kv::{Envelope, FreeBudget, HistoryLimits, Loader, Machine, Outcome, rules};
-use crate::raft::{Entry, Index, Position};
-use crate::util::stamp::{unix_ms, utc};
-use crate::wal::StoredHistory;
+use crate::archive::{Archive, is_place};
+use crate::command_line::backups::{Before, FileName};
+use crate::complain;
+use crate::progress::ProgressLine;
+use raftkv_host::stamp::{unix_ms, utc};
+use raftkv_kv::{Envelope, FreeBudget, HistoryLimits, Loader, Machine, Outcome, rules};
+use raftkv_raft::{Entry, Index, Position};
+use raftkv_wal::StoredHistory;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -18,7 +18,7 @@ const WINDOW_MS: u64 = 3600 * 1000;
 /// The time of the log's end is sought among so many entries.
 const LAST_ENTRIES: u64 = 64;
 
-pub(in crate::cltraft) trait History {
+pub(crate) trait History {
     /// The indexes of the snapshots, oldest first. There is at least one.
     fn states(&self) -> Vec<Index>;
     fn load(&mut self, index: Index) -> Result<(Position, Machine), String>;
@@ -83,7 +83,7 @@ impl History for StoredHistory {
 
 /// A node and an archiver remove their oldest files while those are read. `read` then begins again with
 /// what is left.
-pub(in crate::cltraft) fn despite_removals<H: History + ?Sized, T>(
+pub(crate) fn despite_removals<H: History + ?Sized, T>(
     history: &mut H,
     mut read: impl FnMut(&mut H) -> Result<T, String>,
 ) -> Result<T, String> {
@@ -103,7 +103,7 @@ pub(super) fn place_of(file: &FileName) -> Option<&Path> {
     }
 }
 
-pub(in crate::cltraft) fn open(place: &Path) -> Result<Box<dyn History>, String> {
+pub(crate) fn open(place: &Path) -> Result<Box<dyn History>, String> {
     open_at(place, None)
 }
 
@@ -119,7 +119,7 @@ fn open_at(place: &Path, moment: Option<Before>) -> Result<Box<dyn History>, Str
     Ok(Box::new(history))
 }
 
-pub(in crate::cltraft) fn shown(time_ms: u64) -> String {
+pub(crate) fn shown(time_ms: u64) -> String {
     if time_ms == 0 {
         "unknown".to_owned()
     } else {
@@ -127,10 +127,7 @@ pub(in crate::cltraft) fn shown(time_ms: u64) -> String {
     }
 }
 
-pub(in crate::cltraft) fn apply(
-    machine: &mut Machine,
-    entry: &Entry,
-) -> Result<Option<Outcome>, String> {
+pub(crate) fn apply(machine: &mut Machine, entry: &Entry) -> Result<Option<Outcome>, String> {
     let executed = machine.apply(entry).map_err(|why| format!("entry {}: {why}", entry.index))?;
     // A node frees what an entry has removed over its next turns.
     machine.free_some(FreeBudget::of(usize::MAX, usize::MAX));
@@ -150,7 +147,7 @@ fn replay(
 }
 
 /// Like [`replay`], but the caller applies each entry.
-pub(in crate::cltraft) fn replay_with(
+pub(crate) fn replay_with(
     history: &mut dyn History,
     machine: &mut Machine,
     end: Index,
@@ -191,7 +188,7 @@ fn time_after(history: &mut dyn History, index: Index) -> Result<Option<u64>, St
 }
 
 /// The newest snapshot after which the log has all entries from this moment on.
-pub(in crate::cltraft) fn state_preceding(
+pub(crate) fn state_preceding(
     history: &mut dyn History,
     moment: Before,
 ) -> Result<Option<Index>, String> {
@@ -221,7 +218,7 @@ pub(in crate::cltraft) fn state_preceding(
 
 /// The entries that a search has read.
 #[derive(Debug, Default)]
-pub(in crate::cltraft) struct Window {
+pub(crate) struct Window {
     pub first: Index,
     pub last: Index,
     pub first_ms: u64,
@@ -234,7 +231,7 @@ type ApplyDated<'a> = &'a mut dyn FnMut(&Entry, u64, &mut Machine) -> Result<(),
 
 /// Gives `apply_wanted` the entries from `since` on. Without that, it begins at the newest snapshot that
 /// is an hour older than the end of the log, so a long history is as quick as a short one.
-pub(in crate::cltraft) fn replay_window(
+pub(crate) fn replay_window(
     history: &mut dyn History,
     since: Option<Before>,
     apply_wanted: ApplyDated<'_>,
@@ -328,7 +325,7 @@ fn index_at(history: &mut dyn History, time_ms: u64) -> Result<Index, String> {
 }
 
 /// The newest snapshot before the entry `end` that can be read.
-pub(in crate::cltraft) fn load_base(
+pub(crate) fn load_base(
     history: &mut dyn History,
     end: Index,
 ) -> Result<(Position, Machine), String> {

@@ -1,19 +1,19 @@
 //! Gives a cluster the definitions of search indexes, for a restore, an import and an undo.
 
 use super::super::commands::CliError;
-use crate::client::Client;
-use crate::kv::{Alias, Definitions, IndexChange, SavedIndex};
+use raftkv_client::Client;
+use raftkv_kv::{Alias, Definitions, IndexChange, SavedIndex};
 
 fn in_words(what: &str, name: &[u8]) -> String {
     format!("the search {what} \"{:.200}\"", name.escape_ascii().to_string())
 }
 
-pub(in crate::cltraft) fn index_in_words(index: &SavedIndex) -> String {
+pub(crate) fn index_in_words(index: &SavedIndex) -> String {
     in_words("index", index.name())
 }
 
 /// The index or the alias that is changed.
-pub(in crate::cltraft) fn change_in_words(change: &IndexChange) -> String {
+pub(crate) fn change_in_words(change: &IndexChange) -> String {
     match change {
         IndexChange::Create(index)
         | IndexChange::Replace(index)

@@ -4,10 +4,10 @@
 use super::super::Exit;
 use super::super::commands::{CliError, To};
 use super::window::Window;
-use crate::client::{Client, ClientConfig, ClientError, ErrorCause, Loaded};
-use crate::kv::{ExistingKeys, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey, LoadedLease};
-use crate::raft::Index;
-use crate::util::json::Object;
+use raftkv_client::{Client, ClientConfig, ClientError, ErrorCause, Loaded};
+use raftkv_kv::{ExistingKeys, LOADED_ITEMS_MAX, Load, LoadStep, LoadedKey, LoadedLease};
+use raftkv_raft::Index;
+use raftkv_util::json::Object;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -24,11 +24,11 @@ pub(super) const TAKEN_OVER: &str =
 const RAISE_LIMITS: &str = "Start all nodes with a higher --key-bytes-max or --value-bytes-max";
 
 /// Takes the next step of a load, as a command.
-pub(in crate::cltraft) type SendStep<'a> = &'a mut dyn FnMut(Vec<u8>) -> Result<(), String>;
+pub(crate) type SendStep<'a> = &'a mut dyn FnMut(Vec<u8>) -> Result<(), String>;
 
 /// The cluster is marked as incomplete from [`Loading::begin`] until [`Loading::run`] has succeeded.
 #[derive(Clone, Copy)]
-pub(in crate::cltraft) struct Loading {
+pub(crate) struct Loading {
     pub id: u64,
 }
 
@@ -88,7 +88,7 @@ pub(crate) fn abort(client: &mut Client, to: &mut To<'_>) -> Result<Exit, CliErr
 
 /// Steps with keys go to the writers. For all others the answer is awaited, so that no key overtakes its
 /// lease, and records keep their order.
-pub(in crate::cltraft) fn write_all(
+pub(crate) fn write_all(
     client: &mut Client,
     config: &ClientConfig,
     fill: impl FnOnce(SendStep<'_>) -> Result<Index, String>,
@@ -121,7 +121,7 @@ pub(super) fn raise_revision(client: &mut Client, above: Index) -> Result<(), Cl
         .map(drop)
 }
 
-pub(in crate::cltraft) fn incomplete(why: String) -> CliError {
+pub(crate) fn incomplete(why: String) -> CliError {
     CliError::Unknown(format!(
         "{why}\nThe cluster may hold a part of the keys, and is marked as incomplete. Run the command \
          again, keep that part with `cltraft restore --abort`, or remove all keys (FLUSHALL)"
@@ -157,7 +157,7 @@ pub(super) fn try_write(client: &mut Client, command: Vec<u8>) -> Result<bool, S
 }
 
 /// Collects keys and leases into entries. A lease must come before its keys.
-pub(in crate::cltraft) struct KeySink<'a> {
+pub(crate) struct KeySink<'a> {
     id: u64,
     send: SendStep<'a>,
     leases: Vec<LoadedLease>,

@@ -6,14 +6,14 @@
 //! client is lost, however old the merge's survey is.
 
 use super::load::{Loading, TAKEN_OVER, try_write, write};
-use crate::client::Client;
-use crate::kv::redis::Db;
-use crate::kv::{Load, LoadStep, OnExisting, READ_KEYS_MAX, Record};
+use raftkv_client::Client;
+use raftkv_kv::redis::Db;
+use raftkv_kv::{Load, LoadStep, OnExisting, READ_KEYS_MAX, Record};
 
 /// The names in one read, in bytes. A longer name goes alone. Every server accepts frames of this size.
 const ASKED_BYTES_MAX: usize = 32 * 1024;
 
-pub(in crate::cltraft) struct MergeWriter<'a> {
+pub(crate) struct MergeWriter<'a> {
     pub client: &'a mut Client,
     id: u64,
     on_existing: OnExisting,

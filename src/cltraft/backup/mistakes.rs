@@ -1,22 +1,22 @@
 //! Lists the entries of a log that may be mistakes, by what they are and by what they remove.
 
 use super::history::{self, History, Window, shown};
-use crate::cltraft::command_line::backups::Before;
-use crate::cltraft::command_line::units::format_bytes;
-use crate::cltraft::commands::{CliError, To, nothing_done};
-use crate::cltraft::undo::changes::{DbKey, EntryChange, KeyChange, keys_in};
-use crate::cltraft::undo::report::{key_objects, shown_examples, shown_key};
-use crate::cltraft::{Exit, table};
-use crate::kv::intents::IntentKind;
-use crate::kv::redis::Db;
-use crate::kv::undo::Undo;
-use crate::kv::{
+use crate::command_line::backups::Before;
+use crate::command_line::units::format_bytes;
+use crate::commands::{CliError, To, nothing_done};
+use crate::undo::changes::{DbKey, EntryChange, KeyChange, keys_in};
+use crate::undo::report::{key_objects, shown_examples, shown_key};
+use crate::{Exit, table};
+use raftkv_kv::intents::IntentKind;
+use raftkv_kv::redis::Db;
+use raftkv_kv::undo::Undo;
+use raftkv_kv::{
     AddPolicy, Definitions, DropMark, EntryKind, Envelope, FunctionsChange, IndexChange, Machine,
     Stored,
 };
-use crate::raft::{Entry, Index};
-use crate::util::json::Object;
-use crate::util::sorting;
+use raftkv_raft::{Entry, Index};
+use raftkv_util::json::Object;
+use raftkv_util::sorting;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -233,7 +233,7 @@ impl Search {
             let removed = Destruction { index, time_ms, what, group, ..Destruction::default() };
             Series { removed, last_ms: time_ms, first_revision: revision, adjoins_large }
         });
-        let bytes = |it: &Stored| key.1.len() + it.data.bytes(crate::kv::FLOOR_LEVEL);
+        let bytes = |it: &Stored| key.1.len() + it.data.bytes(raftkv_kv::FLOOR_LEVEL);
         series.last_ms = time_ms;
         series.removed.last_index = index;
         series.removed.keys += 1;
@@ -319,7 +319,7 @@ fn source_option(source: &Path) -> String {
 }
 
 /// Without `since`, it reads at least the last hour of the log. `source` is where `history` comes from.
-pub(in crate::cltraft) fn list(
+pub(crate) fn list(
     history: &mut (dyn History + 'static),
     source: Option<&Path>,
     since: Option<Before>,

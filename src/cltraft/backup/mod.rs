@@ -28,17 +28,17 @@ mod window;
 use super::commands::{CliError, nothing_done};
 use super::progress::ProgressLine;
 use super::{Exit, complain, streams};
-use crate::client::{BackupSource, Client};
-use crate::cltraft::command_line::args::Output;
-use crate::cltraft::command_line::backups::{Before, FileName};
-use crate::cltraft::command_line::units::format_bytes;
-use crate::kv::{Machine, SavedKey, SnapshotSummary};
-use crate::protocol::binary::backup::BackupHeader;
-use crate::raft::Position;
-use crate::util::json::Object;
-use crate::util::private_files;
-use crate::util::stamp::unix_time;
+use crate::command_line::args::Output;
+use crate::command_line::backups::{Before, FileName};
+use crate::command_line::units::format_bytes;
 use file::{BackupWriter, Contents};
+use raftkv_client::{BackupSource, Client};
+use raftkv_host::private_files;
+use raftkv_host::stamp::unix_time;
+use raftkv_kv::{Machine, SavedKey, SnapshotSummary};
+use raftkv_protocol::binary::backup::BackupHeader;
+use raftkv_raft::Position;
+use raftkv_util::json::Object;
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -197,7 +197,7 @@ pub(super) fn take_with_indexes(
     source: &BackupSource,
     out: impl Write,
     mut visit: impl FnMut(SavedKey),
-) -> Result<(BackupHeader, SnapshotSummary, crate::kv::Definitions), CliError> {
+) -> Result<(BackupHeader, SnapshotSummary, raftkv_kv::Definitions), CliError> {
     let taken_at = unix_time().as_secs();
     let BackupSource { cluster_id, index, term, bytes, .. } = *source;
     let header = BackupHeader { cluster_id, index, term, taken_at, bytes };
@@ -268,7 +268,7 @@ pub(super) fn name_of(file: &FileName) -> String {
 /// Whether a file is a whole backup, or a directory or a URL a whole archive.
 pub fn check(file: &FileName, output: Output, out: &mut dyn Write) -> Result<Exit, CliError> {
     if let Some(place) = history::place_of(file) {
-        if crate::wal::StoredHistory::is_in(place) {
+        if raftkv_wal::StoredHistory::is_in(place) {
             let place = place.display();
             return Err(nothing_done(format!(
                 "{place} is a data directory: cltraft rewind reads it"

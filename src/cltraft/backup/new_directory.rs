@@ -1,13 +1,13 @@
 //! Writes a state into an empty data directory, whose node then is a cluster of one member.
 
 use super::super::commands::CliError;
-use crate::config::{cluster_id, segment_bytes_in, split_name};
-use crate::kv::Machine;
-use crate::node::REREAD_BYTES;
-use crate::raft::{FOUNDING_TERM, HardState, Member, Membership, NodeId, Position, node_id};
-use crate::replica::{INDEX_JUMP, write_first_snapshot};
-use crate::util::private_files;
-use crate::wal::{
+use raftkv_config::{cluster_id, segment_bytes_in, split_name};
+use raftkv_host::private_files;
+use raftkv_kv::Machine;
+use raftkv_node::REREAD_BYTES;
+use raftkv_raft::{FOUNDING_TERM, HardState, Member, Membership, NodeId, Position, node_id};
+use raftkv_replica::{INDEX_JUMP, write_first_snapshot};
+use raftkv_wal::{
     Disk, FileDisk, Identity, NO_EARLIER_PASSWORDS, PASSWORDS_FILE, SnapshotKind, Wal, WalConfig,
     WalError,
 };
@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 /// Holds the lock of the directory.
-pub(in crate::cltraft) struct NewDirectory {
+pub(crate) struct NewDirectory {
     path: PathBuf,
     wal: Wal<FileDisk>,
     id: NodeId,

@@ -6,13 +6,13 @@ use super::merge::{LeftOut, Merge};
 use super::name_of;
 use super::records::check_permission;
 use super::source::VerifiedBackup;
-use crate::client::Client;
-use crate::cltraft::Exit;
-use crate::cltraft::command_line::args::Output;
-use crate::cltraft::command_line::backups::{FileName, OldKeys, RestoreOptions};
-use crate::cltraft::commands::{CliError, To, nothing_done};
-use crate::kv::Leases;
-use crate::util::json::Object;
+use crate::Exit;
+use crate::command_line::args::Output;
+use crate::command_line::backups::{FileName, OldKeys, RestoreOptions};
+use crate::commands::{CliError, To, nothing_done};
+use raftkv_client::Client;
+use raftkv_kv::Leases;
+use raftkv_util::json::Object;
 use std::io::Write;
 
 pub(super) fn restore(

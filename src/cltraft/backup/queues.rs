@@ -1,8 +1,8 @@
 //! Restores which queues are protected. Those that the cluster protects already stay so.
 
 use super::super::commands::{CliError, nothing_done};
-use crate::client::Client;
-use crate::kv::{Protected, QueuesChange};
+use raftkv_client::Client;
+use raftkv_kv::{Protected, QueuesChange};
 
 /// Protecting no queue needs the same permission, and has no effect.
 pub(super) fn check_queues(client: &mut Client, queues: &[Protected]) -> Result<(), CliError> {

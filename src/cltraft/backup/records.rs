@@ -3,10 +3,10 @@
 
 use super::super::commands::CliError;
 use super::load::{Loading, SendStep};
-use crate::client::Client;
-use crate::kv::collections::{Collection, Pair};
-use crate::kv::redis::Db;
-use crate::kv::{
+use raftkv_client::Client;
+use raftkv_kv::collections::{Collection, Pair};
+use raftkv_kv::redis::Db;
+use raftkv_kv::{
     Data, Destination, LOADED_RECORDS_MAX, Limits, Load, LoadStep, OnExisting, Record, SavedKey,
 };
 
@@ -18,7 +18,7 @@ const BATCH_BYTES_MAX: usize = 256 * 1024;
 const PART_BYTES_MIN: usize = 32 * 1024;
 
 /// Fails, before anything has changed, if the user may not send records.
-pub(in crate::cltraft) fn check_permission(client: &mut Client) -> Result<(), CliError> {
+pub(crate) fn check_permission(client: &mut Client) -> Result<(), CliError> {
     let closed = client.load(Load { id: fastrand::u64(1..), step: LoadStep::Close }.to_bytes());
     closed.map(drop).map_err(|error| CliError::Input(format!("{error}; nothing was done")))
 }
@@ -40,7 +40,7 @@ pub(super) fn longest_record(collection: &Collection, limits: &Limits) -> usize 
     collection.iter(0..collection.len()).map(bytes).max().unwrap_or(0)
 }
 
-pub(in crate::cltraft) struct RecordSink<'a> {
+pub(crate) struct RecordSink<'a> {
     send: SendStep<'a>,
     id: u64,
     on_existing: OnExisting,

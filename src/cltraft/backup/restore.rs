@@ -22,16 +22,16 @@ use super::queues::{check_queues, restore_queues};
 use super::records::{RecordSink, check_permission, is_record};
 use super::source::VerifiedBackup;
 use super::users::BackupUsers;
-use crate::client::{Client, ClientConfig, ClientError, Digest, ErrorCause, is_denial};
-use crate::cltraft::command_line::args::Output;
-use crate::cltraft::command_line::backups::{FileName, OldKeys, RestoreOptions};
-use crate::kv::{
+use crate::command_line::args::Output;
+use crate::command_line::backups::{FileName, OldKeys, RestoreOptions};
+use raftkv_client::{Client, ClientConfig, ClientError, Digest, ErrorCause, is_denial};
+use raftkv_kv::{
     AddPolicy, Cause, Data, ExistingKeys, KeyStat, Lease, LeaseId, Leases, Limits, LoadedKey,
     LoadedLease, OnExisting, READ_KEYS_MAX, Range, Refusal, SavedKey, SavedState,
 };
-use crate::raft::Index;
-use crate::replica::INDEX_JUMP;
-use crate::util::json::Object;
+use raftkv_raft::Index;
+use raftkv_replica::INDEX_JUMP;
+use raftkv_util::json::Object;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io::{self, Write};

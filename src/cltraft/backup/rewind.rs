@@ -5,15 +5,15 @@ use super::file::BackupWriter;
 use super::{
     LACKS_KEYS, history, mistakes, refuse_existing, tell, to_standard_output, write_whole,
 };
-use crate::cltraft::Exit;
-use crate::cltraft::command_line::backups::{FileName, RewindPlan};
-use crate::cltraft::commands::{CliError, To};
-use crate::kv::{Machine, SnapshotSummary};
-use crate::node::SNAPSHOT_PIECE_BYTES;
-use crate::protocol::binary::backup::BackupHeader;
-use crate::raft::Position;
-use crate::util::stamp::unix_time;
-use crate::wal::{SnapshotFile, StoredSnapshot};
+use crate::Exit;
+use crate::command_line::backups::{FileName, RewindPlan};
+use crate::commands::{CliError, To};
+use raftkv_host::stamp::unix_time;
+use raftkv_kv::{Machine, SnapshotSummary};
+use raftkv_node::SNAPSHOT_PIECE_BYTES;
+use raftkv_protocol::binary::backup::BackupHeader;
+use raftkv_raft::Position;
+use raftkv_wal::{SnapshotFile, StoredSnapshot};
 use std::fmt::Display;
 use std::io::Write;
 

@@ -8,11 +8,11 @@ use super::super::progress::ProgressLine;
 use super::file::{BackupReader, BadFile};
 use super::rewind::{convert_snapshot, write_state};
 use super::{LACKS_KEYS, name_of, open, past_state};
-use crate::cltraft::command_line::backups::{FileName, RestoreOptions, Selection};
-use crate::cltraft::command_line::units::format_bytes;
-use crate::kv::{KeyStream, SavedKey, SavedState};
-use crate::protocol::binary::backup::BackupHeader;
-use crate::wal::StoredSnapshot;
+use crate::command_line::backups::{FileName, RestoreOptions, Selection};
+use crate::command_line::units::format_bytes;
+use raftkv_kv::{KeyStream, SavedKey, SavedState};
+use raftkv_protocol::binary::backup::BackupHeader;
+use raftkv_wal::StoredSnapshot;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Seek, Write};
 

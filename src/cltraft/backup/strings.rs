@@ -1,11 +1,11 @@
 //! Sends strings of database 0 as ordinary writes, which every release takes, and which can have leases.
 
-use crate::client::{Client, ErrorCause};
-use crate::kv::{
+use raftkv_client::{Client, ErrorCause};
+use raftkv_kv::{
     Blobs, Condition, Data, Expiry, Outcome, Refusal, SavedKey, Stay, StepBuffer, StepOutcome,
     TimedOp, TransactionStep, Value,
 };
-use crate::raft::Index;
+use raftkv_raft::Index;
 
 /// Keys and values in one write, in bytes. A longer pair goes alone. Every server accepts frames of this
 /// size.

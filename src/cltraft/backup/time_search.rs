@@ -3,8 +3,8 @@
 //! After clocks that were ahead, the log's time is set back, and reaches some times twice. The second
 //! pass counts, unless a shift forward shows that the step back was the mistake.
 
-use crate::kv::{Envelope, TimeShift};
-use crate::raft::{Entry, Index};
+use raftkv_kv::{Envelope, TimeShift};
+use raftkv_raft::{Entry, Index};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reached {

@@ -6,8 +6,8 @@
 use super::super::commands::{CliError, nothing_done};
 use super::super::complain;
 use super::super::table::cell;
-use crate::client::{Client, ClientConfig, ClientError, ErrorCause, is_denial};
-use crate::kv::{AuthAction, AuthChange, DEFAULT_USER, Users};
+use raftkv_client::{Client, ClientConfig, ClientError, ErrorCause, is_denial};
+use raftkv_kv::{AuthAction, AuthChange, DEFAULT_USER, Users};
 
 /// What the cluster's users are like.
 #[derive(Clone, Copy, PartialEq, Eq)]

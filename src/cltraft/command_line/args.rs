@@ -6,10 +6,10 @@ use super::login::{CliUser, LoginOptions};
 use super::tls::{TlsFiles, TlsOptions};
 use super::url::RedisUrl;
 use super::{mistakes, servers, spec};
-use crate::cltraft::demo_client::lang::Lang;
-use crate::util::duration::parse_duration;
+use crate::demo_client::lang::Lang;
 use clap::error::ErrorKind;
 use clap::{Args, Command, FromArgMatches, Parser, ValueEnum};
+use raftkv_util::duration::parse_duration;
 use std::ffi::OsString;
 use std::time::Duration;
 
@@ -85,8 +85,9 @@ pub struct Options {
 pub fn read(
     words: impl IntoIterator<Item = OsString>,
     env: Env<'_>,
+    version: &str,
 ) -> Result<(Options, CliCommand), String> {
-    let (global, command) = parse(words.into_iter().collect(), env)?;
+    let (global, command) = parse(words.into_iter().collect(), env, version)?;
     let list = global.servers.as_deref();
     let (servers, tls, user) = if command.needs_servers() {
         let servers = servers::servers(list, env)?;
@@ -111,7 +112,11 @@ pub fn read(
     Ok((options, command))
 }
 
-fn parse(mut words: Vec<OsString>, env: Env<'_>) -> Result<(GlobalOptions, CliCommand), String> {
+fn parse(
+    mut words: Vec<OsString>,
+    env: Env<'_>,
+    version: &str,
+) -> Result<(GlobalOptions, CliCommand), String> {
     let program = spec::cltraft();
     let names = take_names(&program, &mut words);
     let all = ["cltraft"].iter().chain(&names).map(OsString::from).chain(words);
@@ -125,10 +130,14 @@ fn parse(mut words: Vec<OsString>, env: Env<'_>) -> Result<(GlobalOptions, CliCo
     };
     let command = match line.command {
         Some(CliCommand::Help { command }) => {
-            return parse(command.into_iter().map(Into::into).chain(["-h".into()]).collect(), env);
+            return parse(
+                command.into_iter().map(Into::into).chain(["-h".into()]).collect(),
+                env,
+                version,
+            );
         }
         Some(command) => command,
-        None if line.version => CliCommand::Print(crate::version::of("cltraft")),
+        None if line.version => CliCommand::Print(version.to_owned()),
         None if line.global.timeout.is_some() => {
             return Err("--timeout needs a command; without one cltraft runs for ever".to_owned());
         }

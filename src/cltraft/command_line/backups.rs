@@ -3,12 +3,12 @@
 use super::undo::{SINCE_HELP, since};
 use super::values::{Bytes, bytes, number};
 use super::{servers, times};
-use crate::kv::RdbFormat;
-use crate::kv::redis::DATABASES;
-use crate::raft::Index;
-use crate::util::duration::parse_duration;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use raftkv_kv::RdbFormat;
+use raftkv_kv::redis::DATABASES;
+use raftkv_raft::Index;
+use raftkv_util::duration::parse_duration;
 use std::ffi::OsString;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -318,7 +318,7 @@ struct ArchiveOptions {
     #[arg(long, value_name = "TIME", value_parser = parse_duration, default_value = "168h")]
     keep_for: Duration,
     /// the oldest moments go beyond this size (the volume's)
-    #[arg(long, value_name = "SIZE", value_parser = crate::config::parse_size)]
+    #[arg(long, value_name = "SIZE", value_parser = raftkv_config::parse_size)]
     max_size: Option<usize>,
     /// answer /readyz at this address and port
     #[arg(long, value_name = "ADDR")]
@@ -356,7 +356,7 @@ pub struct Selection {
 
 impl Selection {
     pub fn has(&self, db: usize, key: &[u8]) -> bool {
-        let fits = |pattern: &Vec<u8>| crate::kv::glob::matches(pattern, key);
+        let fits = |pattern: &Vec<u8>| raftkv_kv::glob::matches(pattern, key);
         self.has_database(db) && self.pattern.as_ref().is_none_or(fits)
     }
 
@@ -371,7 +371,7 @@ mod tests {
 
     #[test]
     fn a_number_is_a_time_only_if_the_log_has_no_such_entry() {
-        let now = crate::util::stamp::unix_time().as_secs();
+        let now = raftkv_host::stamp::unix_time().as_secs();
         let among = |text: String, indexes| Before::parse(&text).unwrap().among(indexes);
         assert_eq!(among("4711".to_owned(), 1..=9), Before::Index(4711));
         assert_eq!(among("1000000000005".to_owned(), 1..=9), Before::Index(1_000_000_000_005));

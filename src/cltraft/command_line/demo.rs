@@ -3,9 +3,9 @@
 use super::args::Env;
 use super::servers::{self, Listen};
 use super::values::{above_zero, number};
-use crate::config::{HTTP_PORT_OFFSET, PORT, split_name};
-use crate::util::duration::parse_duration;
 use clap::{Args, Subcommand};
+use raftkv_config::{HTTP_PORT_OFFSET, PORT, split_name};
+use raftkv_util::duration::parse_duration;
 use std::path::PathBuf;
 use std::time::Duration;
 

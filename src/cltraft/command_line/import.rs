@@ -3,10 +3,10 @@
 use super::backups::FileName;
 use super::login::{CliUser, PasswordFrom};
 use super::source_url::SourceUrl;
-use crate::client::parse_address;
-use crate::kv::DEFAULT_USER;
-use crate::net::tls::Verification;
 use clap::{Args, ValueEnum};
+use raftkv_client::parse_address;
+use raftkv_kv::DEFAULT_USER;
+use raftkv_net::tls::Verification;
 use std::path::PathBuf;
 use std::{env, fmt};
 

@@ -1,9 +1,9 @@
 //! The arguments of `lock`, `elect` and `lease`.
 
 use super::values::{Bytes, bytes};
-use crate::kv::LeaseId;
-use crate::util::duration::parse_duration;
 use clap::{Args, Subcommand};
+use raftkv_kv::LeaseId;
+use raftkv_util::duration::parse_duration;
 use std::ffi::OsString;
 use std::time::Duration;
 

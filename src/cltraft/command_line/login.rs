@@ -2,8 +2,8 @@
 
 use super::args::Env;
 use super::url::RedisUrl;
-use crate::kv::DEFAULT_USER;
 use clap::Args;
+use raftkv_kv::DEFAULT_USER;
 use std::path::PathBuf;
 
 #[derive(Debug, PartialEq, Eq)]

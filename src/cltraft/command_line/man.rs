@@ -4,9 +4,9 @@
 
 use super::spec::{self, Program};
 use super::texts::CHAPTERS;
-use crate::config;
 use clap::Command;
 use clap_mangen::Man;
+use raftkv_config as config;
 use std::io::{self, Write};
 
 type Section = fn(&Man, &mut dyn Write) -> io::Result<()>;

@@ -1,10 +1,10 @@
 //! Explains a wrong command line, with more help than clap has for words that it does not know.
 
 use super::spec;
-use crate::protocol::redis::{Row, find};
-use crate::util::suggest::closest;
 use clap::Command;
 use clap::error::{ContextKind, ErrorKind};
+use raftkv_protocol::redis::{Row, find};
+use raftkv_util::suggest::closest;
 
 /// What people may type instead of our commands, from other stores.
 #[rustfmt::skip]

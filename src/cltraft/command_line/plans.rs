@@ -1,10 +1,10 @@
 //! The commands with many options: what to scan, to measure and to verify.
 
 use super::values::{Bytes, above_zero, bytes, number};
-use crate::kv::VALUE_BYTES_MAX;
-use crate::util::duration::parse_duration;
 use clap::Args;
 use clap::builder::ArgPredicate;
+use raftkv_kv::VALUE_BYTES_MAX;
+use raftkv_util::duration::parse_duration;
 use std::time::Duration;
 
 /// The most connections of `bench`, and requests in flight on each. A node allows as many by default.

@@ -2,8 +2,8 @@
 //! environment. Pure.
 
 use super::url::RedisUrl;
-use crate::client::parse_address;
-use crate::net::address::parse_socket_address;
+use raftkv_client::parse_address;
+use raftkv_net::address::parse_socket_address;
 use std::net::SocketAddr;
 
 /// Three nodes on this machine, as `./run.sh` starts them.

@@ -3,8 +3,8 @@
 
 use super::import::{Endpoint, RedisAddress, SourceTls};
 use super::url::{REDIS_PORT, RedisUrl, decoded};
-use crate::client::parse_address;
-use crate::net::tls::Verification;
+use raftkv_client::parse_address;
+use raftkv_net::tls::Verification;
 use std::path::PathBuf;
 
 const SOCKET_SCHEMES: [&str; 4] = ["unix", "redis+socket", "socket", "redis+unix"];

@@ -2,8 +2,8 @@
 
 use super::args::CommandLine;
 use super::texts::CHAPTERS;
-use crate::config::{self, Flag};
 use clap::{Arg, ArgAction, Command, CommandFactory, ValueEnum, ValueHint};
+use raftkv_config::{self as config, Flag};
 
 /// The width of the help. It is the same on every terminal.
 const COLUMNS: usize = 95;

@@ -3,10 +3,10 @@
 //! The words of a time may come in any order, because each has a shape of its own. A word that is not
 //! understood is an error, so no time is ever read as another one.
 
-use crate::util::duration::parse_duration;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use jiff::{Timestamp, ZonedDateTime};
+use raftkv_util::duration::parse_duration;
 
 const MONTHS: &str =
     "january february march april may june july august september october november december";
@@ -29,7 +29,7 @@ const NOT_UNDERSTOOD: &str = "is no time: write for example \"5m ago\", 14:05, \
 
 /// The time of this machine, in its zone. That is UTC if the machine has none.
 pub(super) fn now() -> ZonedDateTime {
-    let now = Timestamp::from_millisecond(crate::util::stamp::unix_ms() as i64);
+    let now = Timestamp::from_millisecond(raftkv_host::stamp::unix_ms() as i64);
     let zone = match TimeZone::try_system() {
         Ok(zone) => zone,
         // An image may lack the file of the zone that `TZ` names.

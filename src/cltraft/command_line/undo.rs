@@ -3,11 +3,11 @@
 use super::backups::{Before, Selection};
 use super::import::OnConflict;
 use super::values::{Bytes, bytes};
-use crate::kv::redis::Db;
-use crate::raft::Index;
-use crate::util::duration::parse_duration;
-use crate::util::stamp::unix_ms;
 use clap::{ArgGroup, Args};
+use raftkv_host::stamp::unix_ms;
+use raftkv_kv::redis::Db;
+use raftkv_raft::Index;
+use raftkv_util::duration::parse_duration;
 use std::path::PathBuf;
 
 pub(super) const SINCE_HELP: &str =

@@ -1,7 +1,7 @@
 //! `redis://user:password@host:port/database`, as applications have it. No error repeats a password.
 
-use crate::client::parse_address;
 use percent_encoding::percent_decode_str;
+use raftkv_client::parse_address;
 
 pub(super) const REDIS_PORT: u16 = 6379;
 

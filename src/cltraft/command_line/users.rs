@@ -2,11 +2,11 @@
 
 use super::backups::FileName;
 use super::values::{Bytes, bytes};
-use crate::cltraft::password::warn_if_short;
-use crate::kv::is_user_name;
-use crate::protocol::redis::{checked_rule, joined_selectors, shown_rule};
+use crate::password::warn_if_short;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{ArgAction, Args, Subcommand};
+use raftkv_kv::is_user_name;
+use raftkv_protocol::redis::{checked_rule, joined_selectors, shown_rule};
 
 #[derive(Debug, PartialEq, Eq, Subcommand)]
 pub enum UserCommand {

@@ -3,10 +3,10 @@
 //! The job updates it, and a thread of its own (`probe.rs`) reads it. Time is an argument, so that tests
 //! can set it.
 
-use crate::client::{Client, Counts};
-use crate::logging;
-use crate::protocol::http1::exposition::{Decimal, Exposition};
-use crate::protocol::http1::histogram::{Histogram, SECONDS};
+use raftkv_client::{Client, Counts};
+use raftkv_logging as logging;
+use raftkv_protocol::http1::exposition::{Decimal, Exposition};
+use raftkv_protocol::http1::histogram::{Histogram, SECONDS};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 

@@ -1,6 +1,6 @@
 //! The lines of the demo client, in two languages. Everything else in `cltraft` is in English.
 
-use crate::logging::{Note, count_note};
+use raftkv_logging::{Note, count_note};
 use std::fmt::Display;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,11 +7,11 @@ pub mod probe;
 
 use super::command_line::demo::DEMO_PREFIX;
 use super::signals::Signals;
-use crate::client::{Client, ClientError, ErrorCause};
-use crate::logging;
 use health::Health;
 use lang::Lang;
 use ledger::{Ledger, Mismatch};
+use raftkv_client::{Client, ClientError, ErrorCause};
+use raftkv_logging as logging;
 use std::io::{self, ErrorKind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

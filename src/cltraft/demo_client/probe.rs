@@ -5,8 +5,8 @@
 //! each of them. They share only [`Health`] with the job.
 
 use super::health::Health;
-use crate::protocol::http1::exposition;
-use crate::protocol::http1::{
+use raftkv_protocol::http1::exposition;
+use raftkv_protocol::http1::{
     self, AfterAnswer, HEAD_BYTES_MAX, HttpStep, PLAIN_TEXT, Response, Status, put_error,
 };
 use std::io::{self, ErrorKind, Read, Write};

@@ -1,14 +1,14 @@
 //! Reads the keys and leases of an etcd cluster, at whichever of its members answers.
 
 use super::grpc::{CallError, GrpcConnection};
-use crate::cltraft::command_line::import::{Endpoint, EtcdSource};
-use crate::cltraft::login;
-use crate::kv::{LEASE_TTL_MS_MAX, LeaseId, LoadedKey, LoadedLease, Stay};
-use crate::net::tls::StoreTls;
-use crate::protocol::etcd::queue::{has_more, parts};
-use crate::protocol::etcd::{number_in, revision_in};
-use crate::raft::Index;
-use crate::util::protobuf::{put_bytes, put_number};
+use crate::command_line::import::{Endpoint, EtcdSource};
+use crate::login;
+use raftkv_kv::{LEASE_TTL_MS_MAX, LeaseId, LoadedKey, LoadedLease, Stay};
+use raftkv_net::tls::StoreTls;
+use raftkv_protocol::etcd::queue::{has_more, parts};
+use raftkv_protocol::etcd::{number_in, revision_in};
+use raftkv_raft::Index;
+use raftkv_util::protobuf::{put_bytes, put_number};
 use std::thread;
 use std::time::Duration;
 

@@ -1,10 +1,10 @@
 //! A blocking gRPC connection to one member of etcd, for one call at a time.
 
 use super::socket::{Stream, connect, in_words};
-use crate::cltraft::command_line::import::Endpoint;
-use crate::net::tls::StoreTls;
-use crate::protocol::etcd::message_prefix;
-use crate::protocol::http2::{Http2Client, Http2Response};
+use crate::command_line::import::Endpoint;
+use raftkv_net::tls::StoreTls;
+use raftkv_protocol::etcd::message_prefix;
+use raftkv_protocol::http2::{Http2Client, Http2Response};
 use std::io::{self, Read, Write};
 
 /// The longest answer that is read, in bytes.

@@ -1,8 +1,8 @@
 //! A blocking connection to the source of an import, with or without TLS.
 
-use crate::cltraft::command_line::import::Endpoint;
-use crate::net::tls::{StoreTls, TlsStream};
-use crate::net::{ResolverConfig, resolve_blocking};
+use crate::command_line::import::Endpoint;
+use raftkv_net::tls::{StoreTls, TlsStream};
+use raftkv_net::{ResolverConfig, resolve_blocking};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
@@ -15,7 +15,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// sends any.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-pub(in crate::cltraft) trait Stream: Read + Write + Send {
+pub(crate) trait Stream: Read + Write + Send {
     fn limit_silence(&self, timeout: Duration) -> io::Result<()>;
 }
 
@@ -45,7 +45,7 @@ pub(super) fn connect_unix(path: &Path) -> io::Result<Box<dyn Stream>> {
 }
 
 /// The certificate must be for `certified_name`, or else for the endpoint's host.
-pub(in crate::cltraft) fn connect(
+pub(crate) fn connect(
     endpoint: &Endpoint,
     tls: Option<&StoreTls>,
     certified_name: Option<&str>,
@@ -67,7 +67,7 @@ pub(in crate::cltraft) fn connect(
     Ok(Box::new(stream))
 }
 
-pub(in crate::cltraft) fn in_words(error: &io::Error) -> String {
+pub(crate) fn in_words(error: &io::Error) -> String {
     match error.kind() {
         ErrorKind::WouldBlock | ErrorKind::TimedOut => "it does not answer".to_owned(),
         _ => error.to_string(),

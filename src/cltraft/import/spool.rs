@@ -4,12 +4,12 @@
 use super::super::backup::load::SendStep;
 use super::super::complain;
 use super::super::progress::ProgressLine;
-use crate::cltraft::command_line::units::format_bytes;
+use crate::command_line::units::format_bytes;
 use std::fs::{self, File};
 use std::io::{self, Cursor, Read, Seek, Write};
 use std::os::unix::fs::OpenOptionsExt;
 
-pub(in crate::cltraft) trait Storage: Read + Write + Seek + Send {}
+pub(crate) trait Storage: Read + Write + Seek + Send {}
 impl<S: Read + Write + Seek + Send> Storage for S {}
 
 /// Each step follows its length.
@@ -25,12 +25,12 @@ fn temporary_file() -> io::Result<File> {
     fs::remove_file(path).map(|()| file)
 }
 
-pub(in crate::cltraft) fn in_words(error: io::Error) -> String {
+pub(crate) fn in_words(error: io::Error) -> String {
     let directory = std::env::temp_dir();
     format!("cannot keep the copy in {} (set TMPDIR): {error}", directory.display())
 }
 
-pub(in crate::cltraft) fn temporary_storage() -> Box<dyn Storage> {
+pub(crate) fn temporary_storage() -> Box<dyn Storage> {
     match temporary_file() {
         Ok(file) => Box::new(file),
         // A container may have no directory to write to.

@@ -1,8 +1,8 @@
 //! Reads the certificates for a connection to the source: the named files, and the system's CAs.
 
-use crate::cltraft::command_line::import::SourceTls;
-use crate::cltraft::complain;
-use crate::net::tls::{PemFile, StoreTls, StoreTrust, Verification};
+use crate::command_line::import::SourceTls;
+use crate::complain;
+use raftkv_net::tls::{PemFile, StoreTls, StoreTrust, Verification};
 use rustls_native_certs::{load_certs_from_paths, load_native_certs};
 
 impl SourceTls {

@@ -8,9 +8,9 @@
 //! after that, so it first starts a *launcher*, which becomes the command once the guard has moved.
 
 use super::descendants::{self, descendants};
-use crate::cltraft::signals::Signals;
-use crate::cltraft::{Exit, complain};
-use crate::logging;
+use crate::signals::Signals;
+use crate::{Exit, complain};
+use raftkv_logging as logging;
 use rustix::io::Errno;
 use rustix::net::{
     AddressFamily, RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,

@@ -7,9 +7,9 @@ mod tests;
 use super::colour;
 use super::members::Listed;
 use super::table::{MISSING, aligned, cell, line};
-use crate::cltraft::command_line::units::{format_bytes, format_seconds};
-use crate::kv::Cause;
-use crate::util::json::Object;
+use crate::command_line::units::{format_bytes, format_seconds};
+use raftkv_kv::Cause;
+use raftkv_util::json::Object;
 use std::collections::{BTreeMap, BTreeSet};
 pub(super) use survey::Survey;
 

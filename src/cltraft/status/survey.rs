@@ -1,8 +1,8 @@
 //! Whom `status` and `why` ask: the given servers, and then the other members that those list.
 
 use super::{ServerReport, StatusFields, freshest, without_unused_ports};
-use crate::client::{Client, parse_address};
-use crate::cltraft::members::Listed;
+use crate::members::Listed;
+use raftkv_client::{Client, parse_address};
 
 pub(crate) struct Survey {
     /// The given servers, then the other members that have answered, then those that have not.

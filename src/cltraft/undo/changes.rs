@@ -1,19 +1,19 @@
 //! Applies an entry, and shows what it has asked of some keys, and what they held before and after.
 
 use super::elements::collection_of;
-use crate::cltraft::backup::history::apply;
-use crate::kv::collections::{Collection, Type};
-use crate::kv::intents::{Intent, IntentKind, visit_intents};
-use crate::kv::redis::Db;
-use crate::kv::redis::level_of_db;
-use crate::kv::{Cause, Envelope, Key, Machine, Outcome, Store, Stored};
-use crate::raft::{Entry, Index};
+use crate::backup::history::apply;
+use raftkv_kv::collections::{Collection, Type};
+use raftkv_kv::intents::{Intent, IntentKind, visit_intents};
+use raftkv_kv::redis::Db;
+use raftkv_kv::redis::level_of_db;
+use raftkv_kv::{Cause, Envelope, Key, Machine, Outcome, Store, Stored};
+use raftkv_raft::{Entry, Index};
 use std::collections::BTreeMap;
 
-pub(in crate::cltraft) type DbKey = (Db, Key);
+pub(crate) type DbKey = (Db, Key);
 
 #[derive(Debug)]
-pub(in crate::cltraft) struct KeyIntent {
+pub(crate) struct KeyIntent {
     pub kind: IntentKind,
     pub element: Option<Vec<u8>>,
     pub command: &'static str,
@@ -28,7 +28,7 @@ impl KeyIntent {
 }
 
 #[derive(Debug)]
-pub(in crate::cltraft) struct KeyChange {
+pub(crate) struct KeyChange {
     pub intents: Vec<KeyIntent>,
     pub before: Option<Stored>,
     pub after: Option<Stored>,
@@ -61,7 +61,7 @@ impl KeyChange {
     }
 }
 
-pub(in crate::cltraft) fn stored(store: &Store, (db, key): &DbKey) -> Option<Stored> {
+pub(crate) fn stored(store: &Store, (db, key): &DbKey) -> Option<Stored> {
     store.database(*db)?.stored(key)
 }
 
@@ -69,13 +69,13 @@ fn modified(store: &Store, (db, key): &DbKey) -> Index {
     store.database(*db).map_or(0, |it| it.modified(key))
 }
 
-pub(in crate::cltraft) fn keys_in(store: &Store, db: Db) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn keys_in(store: &Store, db: Db) -> impl Iterator<Item = &[u8]> {
     store.database(db).into_iter().flat_map(|it| it.keys_of_all_types(b"", None)).map(|it| it.0)
 }
 
 /// What an entry names.
 #[derive(Debug, Default)]
-pub(in crate::cltraft) struct EntryChange {
+pub(crate) struct EntryChange {
     pub keys: BTreeMap<DbKey, KeyChange>,
     /// The databases that it empties or exchanges, and the command that does so.
     pub flushed: BTreeMap<Db, &'static str>,

@@ -3,7 +3,7 @@
 //! Objects merge member by member, at any depth. Every other value is one piece, an array too, because
 //! an insertion moves all later elements.
 
-use crate::kv::json::{DEPTH_MAX, Kind, Unpaced, Value, finish};
+use raftkv_json::{DEPTH_MAX, Kind, Unpaced, Value, finish};
 use std::collections::BTreeMap;
 
 /// The mistake and a client have changed the same value.

@@ -1,9 +1,9 @@
-//! Every value as a map from names to elements, as a [`PatchElement`](crate::kv::undo::PatchElement)
+//! Every value as a map from names to elements, as a [`PatchElement`](raftkv_kv::undo::PatchElement)
 //! has them, and the difference between two values.
 
-use crate::kv::Data;
-use crate::kv::collections::{Collection, Type};
-use crate::kv::undo::{score_of, sum_of};
+use raftkv_kv::Data;
+use raftkv_kv::collections::{Collection, Type};
+use raftkv_kv::undo::{score_of, sum_of};
 use std::collections::HashMap;
 
 pub(super) type Name = Vec<u8>;

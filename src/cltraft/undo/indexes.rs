@@ -4,12 +4,12 @@
 //! index gives way to the old definition, as does one that the mistake has created. Any other is a
 //! conflict.
 
-use crate::client::Client;
-use crate::cltraft::backup::indexes::change_in_words;
-use crate::cltraft::command_line::backups::Selection;
-use crate::cltraft::complain;
-use crate::kv::{Alias, Definitions, IndexChange, SavedIndex};
-use crate::util::json::Object;
+use crate::backup::indexes::change_in_words;
+use crate::command_line::backups::Selection;
+use crate::complain;
+use raftkv_client::Client;
+use raftkv_kv::{Alias, Definitions, IndexChange, SavedIndex};
+use raftkv_util::json::Object;
 use std::collections::BTreeMap;
 
 struct LostIndex {

@@ -2,14 +2,14 @@
 
 use super::changes::{DbKey, EntryChange, keys_in, stored};
 use super::report::shown_key;
-use crate::cltraft::backup::history::{self, History, shown};
-use crate::cltraft::command_line::undo::HistoryPlan;
-use crate::cltraft::commands::{CliError, To, nothing_done};
-use crate::cltraft::{Exit, complain};
-use crate::kv::undo::Undo;
-use crate::kv::{Envelope, EventClass, Machine};
-use crate::raft::{Entry, Index};
-use crate::util::json::Object;
+use crate::backup::history::{self, History, shown};
+use crate::command_line::undo::HistoryPlan;
+use crate::commands::{CliError, To, nothing_done};
+use crate::{Exit, complain};
+use raftkv_kv::undo::Undo;
+use raftkv_kv::{Envelope, EventClass, Machine};
+use raftkv_raft::{Entry, Index};
+use raftkv_util::json::Object;
 use std::collections::BTreeMap;
 
 /// Applies the entry. Returns the wanted keys that it has changed, each with the commands for that.

@@ -10,8 +10,8 @@ use super::changes::DbKey;
 use super::loss::Loss;
 use super::patches::Pushes;
 use super::spill::SpillFile;
-use crate::kv::redis::{put_db, read_db};
-use crate::util::codec::{
+use raftkv_kv::redis::{put_db, read_db};
+use raftkv_util::codec::{
     Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u64, read_list,
 };
 use std::collections::BTreeMap;

@@ -5,10 +5,10 @@ use super::changes::{DbKey, stored};
 use super::elements::{Name, collection_of, deadline_in, difference, value_in};
 use super::loss::{Loss, LostElement, Since};
 use super::report::Verdict;
-use crate::cltraft::command_line::undo::Overrides;
-use crate::kv::collections::{Collection, EntryId, Pair, Type};
-use crate::kv::undo::{ListPlace, Patch, PatchElement, sum_of};
-use crate::kv::{Data, Stay, Store, Stored};
+use crate::command_line::undo::Overrides;
+use raftkv_kv::collections::{Collection, EntryId, Pair, Type};
+use raftkv_kv::undo::{ListPlace, Patch, PatchElement, sum_of};
+use raftkv_kv::{Data, Stay, Store, Stored};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
 /// The encoding of an element besides its name and value, and of a patch besides its key, at most.

@@ -1,8 +1,8 @@
 //! The plan and the result of an undo: how many keys have each verdict, and which.
 
 use super::changes::DbKey;
-use crate::cltraft::table;
-use crate::util::json::Object;
+use crate::table;
+use raftkv_util::json::Object;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -90,11 +90,11 @@ pub(super) struct Report {
 }
 
 /// Safe for a terminal.
-pub(in crate::cltraft) fn shown_key(key: &[u8]) -> String {
+pub(crate) fn shown_key(key: &[u8]) -> String {
     table::cell(&String::from_utf8_lossy(key))
 }
 
-pub(in crate::cltraft) fn shown_examples(keys: &[DbKey]) -> String {
+pub(crate) fn shown_examples(keys: &[DbKey]) -> String {
     let shown = keys.iter().take(EXAMPLES).map(|(db, key)| {
         let whole = shown_key(key);
         let mut name: String = whole.chars().take(EXAMPLE_CHARS_MAX).collect();
@@ -106,7 +106,7 @@ pub(in crate::cltraft) fn shown_examples(keys: &[DbKey]) -> String {
     shown.collect::<Vec<_>>().join(", ")
 }
 
-pub(in crate::cltraft) fn key_objects(keys: &[DbKey]) -> impl Iterator<Item = Object> {
+pub(crate) fn key_objects(keys: &[DbKey]) -> impl Iterator<Item = Object> {
     keys.iter().map(|(db, key)| Object::default().with("db", u32::from(*db)).bytes("key", key))
 }
 

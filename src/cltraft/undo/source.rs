@@ -1,14 +1,14 @@
 //! The past of a running cluster: the snapshots and the log that its nodes still have, or those of an
 //! archive or a data directory, and then the leader's log up to the present.
 
-use crate::client::Client;
-use crate::cltraft::archive::read_entries;
-use crate::cltraft::backup::history::History;
-use crate::cltraft::command_line::units::format_bytes;
-use crate::cltraft::progress::ProgressLine;
-use crate::kv::{HistoryLimits, Loader, Machine};
-use crate::raft::{Entry, Index, Position};
-use crate::util::codec::{Malformed, Reader};
+use crate::archive::read_entries;
+use crate::backup::history::History;
+use crate::command_line::units::format_bytes;
+use crate::progress::ProgressLine;
+use raftkv_client::Client;
+use raftkv_kv::{HistoryLimits, Loader, Machine};
+use raftkv_raft::{Entry, Index, Position};
+use raftkv_util::codec::{Malformed, Reader};
 
 /// A node's answer. wire-protocol.md has its format.
 struct LogAnswer {

@@ -3,8 +3,8 @@
 //! The first error is remembered, and reads then return empty blocks. So whoever acts on what was read
 //! calls [`SpillFile::check`] first.
 
-use crate::cltraft::import::spool::{Storage, in_words, temporary_storage};
-use crate::util::codec::{Malformed, Reader, put_u64};
+use crate::import::spool::{Storage, in_words, temporary_storage};
+use raftkv_util::codec::{Malformed, Reader, put_u64};
 use std::cell::{Cell, OnceCell, RefCell};
 use std::io::{self, SeekFrom};
 

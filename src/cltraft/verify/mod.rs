@@ -1,5 +1,5 @@
 //! `cltraft verify`: many clients use a few keys. While they run, a checker finds out whether what they
-//! see is linearizable ([`crate::linearizable`]).
+//! see is linearizable ([`raftkv_linearizable`]).
 
 mod window;
 mod worker;
@@ -8,11 +8,11 @@ use super::commands::CliError;
 use super::progress::ProgressLine;
 use super::signals::Signals;
 use super::{Exit, complain};
-use crate::client::{Client, ClientConfig};
-use crate::cltraft::command_line::args::Output;
-use crate::cltraft::command_line::plans::VerifyPlan;
-use crate::linearizable::{STATES_MAX, check};
-use crate::util::json::Object;
+use crate::command_line::args::Output;
+use crate::command_line::plans::VerifyPlan;
+use raftkv_client::{Client, ClientConfig};
+use raftkv_linearizable::{STATES_MAX, check};
+use raftkv_util::json::Object;
 use std::io::Write;
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -8,7 +8,7 @@
 //! window and to all later ones. This allows more than can have happened, so it never raises a false
 //! alarm. If there are too many such operations, another key replaces this one.
 
-use crate::linearizable::{Call, Op, Res};
+use raftkv_linearizable::{Call, Op, Res};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -158,7 +158,7 @@ impl KeyState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::linearizable::{self, STATES_MAX, Violation};
+    use raftkv_linearizable::{self as linearizable, STATES_MAX, Violation};
 
     fn check(history: &[Op]) -> Result<(), Violation> {
         linearizable::check(history, STATES_MAX)

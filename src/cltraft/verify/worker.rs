@@ -2,9 +2,9 @@
 
 use super::VerifyRun;
 use super::window::{AfterOp, TestedKey, Window};
-use crate::client::{Client, ClientError, ErrorCause};
-use crate::kv::{Outcome, Refusal};
-use crate::linearizable::{Call, Op, Res};
+use raftkv_client::{Client, ClientError, ErrorCause};
+use raftkv_kv::{Outcome, Refusal};
+use raftkv_linearizable::{Call, Op, Res};
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;

@@ -14,22 +14,22 @@
 //! An exclusive load refuses the same writes. It needs no session, because it only sends its own steps.
 
 use super::{ExistingKeys, Load, LoadStep, Loads};
-use crate::kv::entry::op::{Op, Ops, Step};
-use crate::kv::etcd::{TouchKind, touched};
-use crate::kv::machine::session::Sessions;
-use crate::kv::{
+use crate::entry::op::{Op, Ops, Step};
+use crate::etcd::{TouchKind, touched};
+use crate::machine::session::Sessions;
+use crate::{
     Answer, Cause, Command, Failure, FailureCode, FunctionsChange, LeaseChange, Outcome, Store,
 };
-use crate::raft::{Index, NodeId};
-use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_u8, put_u64};
-use crate::util::resp::error_reply;
+use raftkv_raft::{Index, NodeId};
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_bool, put_u8, put_u64};
+use raftkv_util::resp::error_reply;
 
 /// The first sentence is Redis's, which libraries look for.
-pub(crate) const READ_ONLY_REPLICA: &str = "READONLY You can't write against a read only replica. The \
+pub const READ_ONLY_REPLICA: &str = "READONLY You can't write against a read only replica. The \
     cluster follows a Redis until `cltraft import --cut-over`; nothing was done";
 
 /// The first word is Redis's, after which libraries connect again.
-pub(crate) const LOADING: &str = "LOADING a restore or an import is incomplete; nothing was done. Wait \
+pub const LOADING: &str = "LOADING a restore or an import is incomplete; nothing was done. Wait \
     for it, run it again, or end it with `cltraft restore --abort`";
 
 const BEGIN: u8 = 0;
@@ -41,14 +41,14 @@ const PROMOTE: u8 = 5;
 
 /// Hashes by which `cltraft` recognises the Redis that the copy is of.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct FollowedRedis {
+pub struct FollowedRedis {
     /// Of its replication id, which a restart changes.
     pub history: u64,
     pub address: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FollowStep<'a> {
+pub enum FollowStep<'a> {
     /// Begins the first copy. Unless `successor_of` is 0, that import must still be followed.
     Begin { session: u64, redis: FollowedRedis, replaces: bool, successor_of: u64 },
     /// Shows whether the cluster still follows this import, and keeps its session from being forgotten.
@@ -64,7 +64,7 @@ pub(crate) enum FollowStep<'a> {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum FollowStage {
+pub enum FollowStage {
     Active = 0,
     CutOver = 1,
     Promoted = 2,
@@ -72,7 +72,7 @@ pub(crate) enum FollowStage {
 
 /// The newest import that has followed. It stays after its end, so that a cut-over learns its outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct FollowState {
+pub struct FollowState {
     /// The id of the load.
     pub id: u64,
     session: u64,
@@ -156,7 +156,7 @@ impl<'a> FollowStep<'a> {
 }
 
 impl FollowState {
-    pub(in crate::kv) const ENCODED_BYTES: usize = 41;
+    pub(crate) const ENCODED_BYTES: usize = 41;
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         put_u64(out, self.id);
@@ -356,7 +356,7 @@ impl Loads {
 
 impl Outcome {
     /// Of a write that apply has refused because the cluster follows. No session remembers it.
-    pub(in crate::kv) fn read_only() -> Outcome {
+    pub(crate) fn read_only() -> Outcome {
         Outcome::reply(error_reply(READ_ONLY_REPLICA))
     }
 }
@@ -368,13 +368,13 @@ impl Failure {
     }
 
     /// Binary clients try again after this code.
-    pub(crate) fn loading() -> Failure {
+    pub fn loading() -> Failure {
         Failure { code: FailureCode::Overloaded, message: LOADING.to_owned(), leader: None }
     }
 
     /// Every protocol can report a failure, so an outcome of [`Loads::refusal_of`] becomes one.
     #[inline]
-    pub(crate) fn of_refusal(outcome: &Outcome) -> Option<Failure> {
+    pub fn of_refusal(outcome: &Outcome) -> Option<Failure> {
         match Cause::of_reply(outcome.as_reply()?)? {
             Cause::ReadOnly => Some(Failure::read_only()),
             Cause::Loading => Some(Failure::loading()),
@@ -386,7 +386,7 @@ impl Failure {
 impl Answer {
     /// The answer to an applied write.
     #[inline]
-    pub(crate) fn of_entry(outcome: Outcome, index: Index, leader: NodeId) -> Answer {
+    pub fn of_entry(outcome: Outcome, index: Index, leader: NodeId) -> Answer {
         match Failure::of_refusal(&outcome) {
             Some(failure) => Answer::Failed(failure),
             None => Answer::Written { outcome, index, leader },

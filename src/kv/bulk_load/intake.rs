@@ -14,16 +14,16 @@
 //! record 4, end the collection: database 1, key, when it expires 8
 //! ```
 
-use crate::kv::collections::{Collection, Layout, Slot};
-use crate::kv::costs::units::{BYTES_PER_WORK, EXPIRY_BYTES, OP_WORK};
-use crate::kv::entry::blobs::FIELD_BYTES_MAX;
-use crate::kv::redis::{Db, put_db, read_db};
-use crate::kv::{Data, EventClass, ITEM_BYTES, Stay, Store, Stored};
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
+use crate::collections::{Collection, Layout, Slot};
+use crate::costs::units::{BYTES_PER_WORK, EXPIRY_BYTES, OP_WORK};
+use crate::entry::blobs::FIELD_BYTES_MAX;
+use crate::redis::{Db, put_db, read_db};
+use crate::{Data, EventClass, ITEM_BYTES, Stay, Store, Stored};
+use raftkv_raft::Index;
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 
 /// The most records of one entry.
-pub(crate) const LOADED_RECORDS_MAX: usize = 4096;
+pub const LOADED_RECORDS_MAX: usize = 4096;
 /// The memory of an element besides its key and value, at most.
 const ELEMENT_BYTES: usize = 80;
 
@@ -35,7 +35,7 @@ const END: u8 = 4;
 
 /// Where a value goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Destination<'a> {
+pub struct Destination<'a> {
     pub db: Db,
     pub key: &'a [u8],
     /// In milliseconds of Unix time; 0: never.
@@ -43,7 +43,7 @@ pub(crate) struct Destination<'a> {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Record<'a> {
+pub enum Record<'a> {
     String(Destination<'a>, &'a [u8]),
     Begin(Layout),
     Element(&'a [u8], &'a [u8]),
@@ -128,7 +128,7 @@ impl<'a> Record<'a> {
 
 /// The sequence of records that the store is receiving. It is part of the state.
 #[derive(Debug, Default)]
-pub(in crate::kv) struct Intake {
+pub(crate) struct Intake {
     /// The id of its load; 0 if there is none.
     pub id: u64,
     /// The number of the last step that was applied.

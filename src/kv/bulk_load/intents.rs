@@ -4,15 +4,15 @@
 //! No result of an entry depends on this file, so it may change without a feature level.
 
 use super::{Load, LoadStep, Record};
-use crate::kv::collections::{Collection, EntryId};
-use crate::kv::entry::op::{Op, Report, Step};
-use crate::kv::etcd::{TouchKind, is_single_write, touched};
-use crate::kv::following::FollowStep;
-use crate::kv::redis::{DATABASES, Db, Invocation, Reading, database};
-use crate::kv::{Command, EntryKind, parse_integer};
+use crate::collections::{Collection, EntryId};
+use crate::entry::op::{Op, Report, Step};
+use crate::etcd::{TouchKind, is_single_write, touched};
+use crate::following::FollowStep;
+use crate::redis::{DATABASES, Db, Invocation, Reading, database};
+use crate::{Command, EntryKind, parse_integer};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum IntentKind {
+pub enum IntentKind {
     /// Removes the key or the element by its name.
     Remove,
     /// Removes at most so many equal elements of a list; 0: all.
@@ -40,7 +40,7 @@ pub(crate) enum IntentKind {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Intent<'a> {
+pub struct Intent<'a> {
     pub db: Db,
     pub key: &'a [u8],
     pub element: Option<&'a [u8]>,
@@ -52,7 +52,7 @@ pub(crate) struct Intent<'a> {
 type Visit<'v> = &'v mut dyn FnMut(Intent<'_>);
 
 /// Leaves out expiry, eviction, the end of leases, the return of jobs, and the steps of an undo.
-pub(crate) fn visit_intents(command: &[u8], visit: Visit<'_>) {
+pub fn visit_intents(command: &[u8], visit: Visit<'_>) {
     if EntryKind::of(command) == EntryKind::Load {
         if let Ok(load) = Load::decode(command) {
             visit_load(&load, visit);

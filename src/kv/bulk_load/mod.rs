@@ -20,13 +20,13 @@
 //! there, and Redis sends the removal of every key that expires. So nothing expires while it follows
 //! (`following.rs`). Release 0.4.0 follows within one load, whose id begins with [`FOLLOWING_TAG`].
 
-pub(crate) mod following;
+pub mod following;
 mod intake;
-pub(crate) mod intents;
-pub(crate) mod undo;
+pub mod intents;
+pub mod undo;
 
 pub(super) use intake::Intake;
-pub(crate) use intake::{Destination, LOADED_RECORDS_MAX, Record};
+pub use intake::{Destination, LOADED_RECORDS_MAX, Record};
 
 use super::collections::{Layout, Type};
 use super::costs::units::{BYTES_PER_WORK, OP_WORK};
@@ -37,18 +37,18 @@ use super::{
     COLLECTIONS_LEVEL, Command, FeatureLevel, ITEM_BYTES, LARGE_LEVEL, LEASES_MAX, LEVEL_9,
     LEVEL_10, Lease, LeaseId, Needs, Outcome, Refusal, Stay, Store, WriteOp,
 };
-use crate::kv::rules::{FOLLOWED_IMPORTS, YIELDING_RECORDS};
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_u8, put_u64};
+use crate::rules::{FOLLOWED_IMPORTS, YIELDING_RECORDS};
 use following::{FollowState, FollowStep};
+use raftkv_raft::Index;
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_bool, put_u8, put_u64};
 
 const LOAD: u8 = Opcode::Load as u8;
 /// The highest revision that a load can have. Clients have signed numbers, and the log goes on after it.
 const LOADED_REVISION_MAX: Index = 1 << 62;
 /// More than the entries that a power cut can lose. Part of the log's format.
-pub(crate) const SKIPPED_REVISIONS: Index = 1_000_000;
+pub const SKIPPED_REVISIONS: Index = 1_000_000;
 /// The most keys or leases of one entry.
-pub(crate) const LOADED_ITEMS_MAX: usize = 1024;
+pub const LOADED_ITEMS_MAX: usize = 1024;
 
 /// The first 40 bits of the id of a load that follows its source. A random id has them once in 10^12.
 const FOLLOWING_TAG: u64 = 0xF0_110E_D0F0;
@@ -78,14 +78,14 @@ const IS_EXCLUSIVE: u8 = 128;
 
 /// One entry of a load. Its outcome is [`Outcome::Swapped`]: whether it was accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Load<'a> {
+pub struct Load<'a> {
     /// Chosen at random by the client, and the same in all steps. Never 0.
     pub id: u64,
     pub step: LoadStep<'a>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum LoadStep<'a> {
+pub enum LoadStep<'a> {
     /// Raises the revision above `above`. It removes what an incomplete load has left, unless other
     /// writes have come since.
     Begin {
@@ -129,7 +129,7 @@ pub(crate) enum LoadStep<'a> {
 
 /// What a record does if its key exists.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum OnExisting {
+pub enum OnExisting {
     /// The key stays. Outside a load, the whole step fails.
     Yield,
     Overwrite,
@@ -139,7 +139,7 @@ pub(crate) enum OnExisting {
 
 /// What a load does if the store has keys that no load has written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ExistingKeys {
+pub enum ExistingKeys {
     Refuse = 0,
     /// Removes them, and all leases.
     Replace = 1,
@@ -156,7 +156,7 @@ impl ExistingKeys {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct LoadedLease {
+pub struct LoadedLease {
     pub id: LeaseId,
     pub ttl_ms: u64,
     /// How long it stays after the end of the load, unless it is renewed.
@@ -164,7 +164,7 @@ pub(crate) struct LoadedLease {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct LoadedKey<'a> {
+pub struct LoadedKey<'a> {
     pub key: &'a [u8],
     pub value: &'a [u8],
     pub created: Index,
@@ -261,7 +261,7 @@ impl<'a> Load<'a> {
     }
 
     fn has_further_databases(&self) -> bool {
-        let is_further = |db| crate::kv::redis::level_of_db(db) > 0;
+        let is_further = |db| crate::redis::level_of_db(db) > 0;
         match &self.step {
             LoadStep::Undo(undo) => undo.patches.iter().any(|it| is_further(it.db)),
             _ => self.records().iter().any(

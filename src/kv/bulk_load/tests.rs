@@ -1,8 +1,8 @@
 use super::*;
-use crate::kv::collections::Layout;
-use crate::kv::redis::{Invocation, RedisOp, Writing};
-use crate::kv::{Loader, Machine, RequestId, TimedOp, VERSIONS_LEVEL};
-use crate::raft::{Entry, Membership, Payload};
+use crate::collections::Layout;
+use crate::redis::{Invocation, RedisOp, Writing};
+use crate::{Loader, Machine, RequestId, TimedOp, VERSIONS_LEVEL};
+use raftkv_raft::{Entry, Membership, Payload};
 use std::rc::Rc;
 
 const NEGATIVE: LeaseId = -5_i64 as LeaseId;
@@ -29,7 +29,7 @@ fn write(machine: &mut Machine, op: WriteOp<'_>) {
 fn accepts(machine: &mut Machine, id: u64, step: LoadStep<'_>) -> bool {
     let is_document = |it: &Record<'_>| matches!(it, Record::Begin(Layout::Json));
     let level = match &step {
-        LoadStep::Records { records, .. } if records.iter().any(is_document) => crate::kv::LEVEL_12,
+        LoadStep::Records { records, .. } if records.iter().any(is_document) => crate::LEVEL_12,
         LoadStep::Open | LoadStep::Records { .. } | LoadStep::Close => COLLECTIONS_LEVEL,
         _ => LARGE_LEVEL,
     };
@@ -70,7 +70,7 @@ fn reloaded(machine: &mut Machine) -> Machine {
 #[test]
 fn no_entry_removes_an_expired_key_while_a_load_follows() {
     let (mut machine, id) = (machine(), FOLLOWING_TAG << FOLLOWING_TAG_SHIFT);
-    let membership = Membership { level: crate::kv::LEVEL_8, ..Membership::default() };
+    let membership = Membership { level: crate::LEVEL_8, ..Membership::default() };
     apply(&mut machine, Payload::Members(Rc::new(membership)));
     assert!(accepts(&mut machine, id, begin(100)));
     assert!(accepts(&mut machine, id, keys(b"k", Stay::until(5))));
@@ -79,7 +79,7 @@ fn no_entry_removes_an_expired_key_while_a_load_follows() {
     [1, u32::MAX].into_iter().for_each(|keys_max| write(&mut machine, sweep(keys_max)));
     apply(
         &mut machine,
-        Payload::Command(crate::kv::RemoveDue { stamp: 9, key: b"k" }.to_bytes().into()),
+        Payload::Command(crate::RemoveDue { stamp: 9, key: b"k" }.to_bytes().into()),
     );
     assert_eq!(machine.store().total_keys(), 1);
     assert!(accepts(&mut machine, id, LoadStep::Finish { above: 0 }));
@@ -157,7 +157,7 @@ fn a_cut_over_is_either_done_or_cancelled() {
 #[test]
 fn the_sessions_of_others_do_not_displace_that_of_an_idle_import() {
     let (mut machine, session) = replica();
-    for _ in 0..crate::kv::SESSIONS_MAX {
+    for _ in 0..crate::SESSIONS_MAX {
         apply(&mut machine, Payload::Command(Command::OpenSession.to_bytes().into()));
         assert!(follows(&mut machine, 7, FollowStep::KeepAlive));
     }
@@ -305,7 +305,7 @@ fn redis(machine: &mut Machine, line: &str) {
     let (name, args) = line.split_once(' ').expect("it has arguments");
     let args: Vec<_> = args.split(' ').map(str::as_bytes).collect();
     let words = &Invocation::encode_words(name, &args);
-    let invocation = Invocation::new(crate::kv::redis::row_named(name), words, 1024);
+    let invocation = Invocation::new(crate::redis::row_named(name), words, 1024);
     write(machine, RedisOp::to_write(0, Writing::Command(invocation)));
 }
 

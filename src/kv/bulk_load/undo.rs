@@ -17,20 +17,20 @@
 
 use super::intents::{IntentKind, visit_intents};
 use super::{LOADED_ITEMS_MAX, Load, LoadStep, Loads, read_items};
-use crate::kv::collections::{Collection, Layout, Type};
-use crate::kv::costs::units::{BYTES_PER_WORK, EXPIRY_BYTES, OP_WORK};
-use crate::kv::redis::{Db, add_floats, put_db, read_db};
-use crate::kv::{
+use crate::collections::{Collection, Layout, Type};
+use crate::costs::units::{BYTES_PER_WORK, EXPIRY_BYTES, OP_WORK};
+use crate::redis::{Db, add_floats, put_db, read_db};
+use crate::{
     Data, EntryKind, EventClass, ITEM_BYTES, NEVER_MS, Outcome, Stay, Store, Stored, parse_integer,
 };
-use crate::raft::Index;
-use crate::util::codec::{
+use raftkv_raft::Index;
+use raftkv_util::codec::{
     Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u64, read_list,
 };
 use std::collections::BTreeMap;
 
 /// The most elements of one step. Part of the log's format.
-pub(crate) const UNDO_ELEMENTS_MAX: usize = 8192;
+pub const UNDO_ELEMENTS_MAX: usize = 8192;
 /// In a longer list, an element goes to the nearer end instead of its rank, because the hash of the
 /// order reads all elements up to that rank. Part of the log's format.
 const RANKED_ELEMENTS_MAX: usize = 1 << 17;
@@ -42,7 +42,7 @@ const SETS_STAY: u8 = 2;
 const IS_FORCED: u8 = 4;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Undo<'a> {
+pub struct Undo<'a> {
     /// The last entry that the patches take into account.
     pub seen: Index,
     /// At most one for each key.
@@ -51,7 +51,7 @@ pub(crate) struct Undo<'a> {
 
 /// Where the elements of a list go, one after the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ListPlace {
+pub enum ListPlace {
     Left = 0,
     Right = 1,
     /// At the rank that is the element's name.
@@ -59,7 +59,7 @@ pub(crate) enum ListPlace {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Patch<'a> {
+pub struct Patch<'a> {
     pub db: Db,
     pub key: &'a [u8],
     /// The first and the last entry that have destroyed these elements. Only `cltraft` reads them.
@@ -82,7 +82,7 @@ pub(crate) struct Patch<'a> {
 /// element is its former rank, and a string or a document has one element with an empty name. A score
 /// has 8 bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct PatchElement<'a> {
+pub struct PatchElement<'a> {
     pub name: &'a [u8],
     pub value: &'a [u8],
     /// A number is added to the present one, and a list gets one more element. Otherwise the value
@@ -223,7 +223,7 @@ impl<'a> Undo<'a> {
     }
 
     /// No key or field that it brings back is due before the result.
-    pub(in crate::kv) fn earliest_expiry(&self) -> u64 {
+    pub(crate) fn earliest_expiry(&self) -> u64 {
         let of_fields = self.patches.iter().flat_map(|it| &it.elements).map(|it| it.expires_at);
         let times = self.patches.iter().map(|it| it.stay.expires_at()).chain(of_fields);
         times.filter(|at| *at > 0).min().unwrap_or(NEVER_MS)
@@ -282,7 +282,7 @@ impl Loads {
 }
 
 /// The sum of two numbers as `INCRBY` or `INCRBYFLOAT` gives it, or of two scores.
-pub(crate) fn sum_of(key_type: Type, one: &[u8], other: &[u8]) -> Option<Vec<u8>> {
+pub fn sum_of(key_type: Type, one: &[u8], other: &[u8]) -> Option<Vec<u8>> {
     if key_type == Type::SortedSet {
         let sum = score_of(one) + score_of(other);
         return (!sum.is_nan()).then(|| sum.to_be_bytes().to_vec());
@@ -293,7 +293,7 @@ pub(crate) fn sum_of(key_type: Type, one: &[u8], other: &[u8]) -> Option<Vec<u8>
     }
 }
 
-pub(crate) fn score_of(value: &[u8]) -> f64 {
+pub fn score_of(value: &[u8]) -> f64 {
     value.try_into().map(f64::from_be_bytes).ok().filter(|it| !it.is_nan()).unwrap_or(0.0)
 }
 

@@ -19,7 +19,7 @@ use super::entry_words::FieldNames;
 use super::long::LongElement;
 use super::record::{self, Encoded};
 use super::totals::{Footprint, RawPair};
-use crate::kv::store::ordered::head_of;
+use raftkv_util::sorting::head_of;
 use std::cmp::Ordering;
 use std::ops::Range;
 use std::rc::Rc;

@@ -17,11 +17,12 @@
 use super::Layout;
 use super::block::{Block, StoredElement};
 use super::leaf::{LEAF_WEIGHT_MAX, Leaf, Splice};
-use super::leaf::{allocation_bytes, clone_with_capacity, insert_tightly, shared_bytes, trim};
+use super::leaf::{clone_with_capacity, insert_tightly, trim};
 use super::long::LongElement;
-use crate::kv::store::evacuation::Evacuation;
-use crate::kv::store::ordered::head_of;
-use crate::kv::{FreeBudget, Key};
+use crate::store::evacuation::Evacuation;
+use crate::{FreeBudget, Key};
+use raftkv_util::allocation::{allocation_bytes, shared_bytes};
+use raftkv_util::sorting::head_of;
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -453,7 +454,7 @@ fn merge_sparse(children: &mut Vec<BlockTree>, at: usize) -> bool {
 
 /// Trees that are freed one node at a time.
 #[derive(Default)]
-pub(in crate::kv) struct BlockRemains {
+pub(crate) struct BlockRemains {
     trees: Vec<BlockTree>,
     /// Their memory. It includes lower nodes that may turn out to be shared.
     bytes: usize,

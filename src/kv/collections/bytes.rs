@@ -17,7 +17,7 @@ const DIGIT_PAIRS: [[u8; 2]; 100] = {
 /// Borrows from the collection if the element is stored as it is. Otherwise this is the only decoded
 /// copy, so decoding takes memory only while a reader holds the element.
 #[derive(Clone)]
-pub(crate) enum Bytes<'a> {
+pub enum Bytes<'a> {
     Stored(&'a [u8]),
     Short(ShortBytes),
     Long(Vec<u8>),
@@ -83,7 +83,7 @@ impl fmt::Debug for Bytes<'_> {
 
 /// A few bytes without an allocation. They are written from the back, as the digits of a number are.
 #[derive(Clone)]
-pub(crate) struct ShortBytes {
+pub struct ShortBytes {
     bytes: [u8; SHORT_BYTES_MAX],
     start: u8,
 }

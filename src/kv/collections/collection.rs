@@ -11,13 +11,14 @@ use super::block::{Block, StoredElement};
 use super::block_tree::BlockTree;
 use super::bytes::Bytes;
 use super::entry_words::FieldNames;
-use super::leaf::{NewElement, Splice, shared_bytes};
+use super::leaf::{NewElement, Splice};
 use super::long::LongElement;
 use super::order::OrderHash;
 use super::packed::{self, Packer};
 use super::record::Encoded;
 use super::totals::{Footprint, RawPair, TREE_SHORT_PAIR_BYTES_MAX, Totals};
-use crate::kv::store::evacuation::Evacuation;
+use crate::store::evacuation::Evacuation;
+use raftkv_util::allocation::shared_bytes;
 use std::cell::Cell;
 use std::fmt;
 use std::ops::Range;
@@ -32,7 +33,7 @@ const REPACKED_PER_REMOVAL: usize = 8;
 const LONG_QUEUE_BYTES: usize = 32 << 10;
 
 /// A key and a value.
-pub(crate) type Pair<'a> = (Bytes<'a>, Bytes<'a>);
+pub type Pair<'a> = (Bytes<'a>, Bytes<'a>);
 
 /// What `TYPE` reports. The numbers are those of the peer protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,7 +65,7 @@ impl Type {
 
 /// What the elements mean. The numbers are those of snapshots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Layout {
+pub enum Layout {
     /// The values in their order, with empty keys.
     List = 0,
     /// See `fields.rs` for these four.
@@ -74,7 +75,7 @@ pub(crate) enum Layout {
     Set = 4,
     SortedSet = 5,
     Stream = 6,
-    /// One element with an empty key: a compact text (`kv/json/`). It needs feature level 12.
+    /// One element with an empty key: a compact text (`json/`). It needs feature level 12.
     Json = 7,
 }
 
@@ -103,7 +104,7 @@ impl Layout {
 
 /// A clone costs nothing, and does not see later changes.
 #[derive(Clone)]
-pub(crate) struct Collection(Form);
+pub struct Collection(Form);
 
 #[derive(Clone)]
 enum Form {
@@ -127,7 +128,7 @@ struct Large {
 /// No element exceeds these. They do not fall with a removal, and so differ between nodes. They may
 /// save a search, but must decide no result.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Extremes {
+pub struct Extremes {
     /// The first byte of a key.
     pub section: u8,
     /// The length of a value. `u16::MAX` stands for any.
@@ -146,7 +147,7 @@ impl Extremes {
 
 /// Bounds for the bytes of a collection's elements.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct ElementLengths {
+pub struct ElementLengths {
     pub longest: usize,
     /// Any n elements have at most n times `usual`, and `excess` more.
     pub usual: usize,
@@ -628,7 +629,7 @@ impl Large {
     }
 }
 
-pub(crate) struct Elements<'a> {
+pub struct Elements<'a> {
     collection: &'a Collection,
     ranks: Range<usize>,
     /// The rest of the present block at each end.

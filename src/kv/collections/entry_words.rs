@@ -11,8 +11,8 @@
 //! | 192 + n | the name with the index n in the [`FieldNames`] of the tree |
 
 use super::bytes::ShortBytes;
-use super::leaf::shared_bytes;
-use crate::kv::parse_integer;
+use crate::parse_integer;
+use raftkv_util::allocation::shared_bytes;
 use std::rc::Rc;
 
 const LONG_WORD: u8 = 191;

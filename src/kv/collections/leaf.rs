@@ -17,7 +17,8 @@ use super::long::LongElement;
 use super::record::Encoded;
 use super::sums::LeafSums;
 use super::totals::{Footprint, RawPair, Totals};
-use crate::kv::store::evacuation::Evacuation;
+use crate::store::evacuation::Evacuation;
+use raftkv_util::allocation::allocation_bytes;
 use std::ops::Range;
 
 /// A heavier leaf splits. The weight is the length of the block, plus a share for each long element.
@@ -38,21 +39,6 @@ const JOIN_ALLOCATION_BYTES_MAX: usize = LEAF_WEIGHT_MAX / 4;
 /// The allocator has so many size classes between a half and a full leaf, each this much larger.
 const UPPER_CLASSES: usize = 4;
 const CLASS_WEIGHT: usize = LEAF_WEIGHT_MAX / 2 / UPPER_CLASSES;
-/// From this size on, an allocation has pages of its own, and moving it would free nothing.
-const OWN_PAGES_BYTES: usize = 128 << 10;
-
-/// What mimalloc takes for a request: it has four size classes for each power of two.
-#[inline]
-pub(in crate::kv) fn allocation_bytes(bytes: usize) -> usize {
-    let step: usize = if bytes < OWN_PAGES_BYTES { 1 << ((bytes | 64).ilog2() - 2) } else { 4096 };
-    (bytes + step - 1) & !(step - 1)
-}
-
-/// The same for an `Rc`, which also has two counts.
-#[inline]
-pub(in crate::kv) fn shared_bytes(bytes: usize) -> usize {
-    allocation_bytes(2 * size_of::<usize>() + bytes)
-}
 
 fn capacity_for(bytes: usize) -> usize {
     // A leaf of long elements has only their sizes here.

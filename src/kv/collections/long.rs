@@ -6,11 +6,11 @@
 use super::block::zeroed;
 use super::bytes::Bytes;
 use super::fields::{HASHED_BYTES, hashed_key};
-use super::leaf::shared_bytes;
 use super::sorted_set::{BY_MEMBER, BY_SCORE, SCORED_BYTES};
 use super::totals::{Footprint, RawPair};
-use crate::kv::store::evacuation::Evacuation;
-use crate::kv::store::ordered::head_of;
+use crate::store::evacuation::Evacuation;
+use raftkv_util::allocation::shared_bytes;
+use raftkv_util::sorting::head_of;
 use std::cmp::Ordering;
 use std::rc::Rc;
 

@@ -27,19 +27,20 @@ mod sums;
 mod totals;
 
 pub(super) use block_tree::BlockRemains;
-pub(crate) use bytes::Bytes;
+pub use bytes::Bytes;
+pub(crate) use collection::ElementLengths;
 pub use collection::Type;
-pub(crate) use collection::{Collection, ElementLengths, Layout, Pair};
+pub use collection::{Collection, Layout, Pair};
 pub(crate) use fields::SMALL_FIELDS_MAX;
 pub(crate) use finder::Finder;
-pub(super) use leaf::{allocation_bytes, shared_bytes};
 pub(super) use saved::{CollectionLoader, CollectionSaver};
 pub(crate) use sorted_set::{Scored, ordered, scored};
-pub(crate) use stream::{Consumer, EntryId, Group, Pending, PendingList, RETURNED_CONSUMER, Top};
+pub(crate) use stream::RETURNED_CONSUMER;
+pub use stream::{Consumer, EntryId, Group, Pending, PendingList, Top};
 
 use super::{FeatureLevel, Key, Stay};
-use crate::kv::rules::ORDERED_DIGEST;
-use crate::raft::Index;
+use crate::rules::ORDERED_DIGEST;
+use raftkv_raft::Index;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// What the key of a collection counts in the bytes of the keyspace, besides its name.
@@ -47,7 +48,7 @@ pub(crate) const SLOT_BYTES: usize = 96;
 
 /// A key with its collection.
 #[derive(Debug, Clone)]
-pub(crate) struct Slot {
+pub struct Slot {
     pub key: Key,
     pub collection: Collection,
     /// The last entry that changed it.
@@ -59,7 +60,7 @@ pub(crate) struct Slot {
 /// The digest of some keys, in both forms. Each is a sum over those keys, and covers only what clients
 /// can see, so no revisions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Digests {
+pub struct Digests {
     /// Up to feature level 8, and in every snapshot.
     pub old: u64,
     /// From level 9 on. It also covers the order of a list, and hashes a long string by blocks.

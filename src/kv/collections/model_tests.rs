@@ -3,8 +3,8 @@
 use super::block_tree::BlockRemains;
 use super::fields::hashed_key;
 use super::{Collection, EntryId, Layout, Pair, ordered};
-use crate::kv::FreeBudget;
-use crate::kv::store::evacuation::Evacuation;
+use crate::FreeBudget;
+use crate::store::evacuation::Evacuation;
 use fastrand::Rng;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -174,7 +174,7 @@ fn evacuations_move_every_unshared_element_and_no_shared_one() {
     assert_eq!(places(&list), before);
     drop(clone);
     // No round ends, so that no old address is used again.
-    for round in 0..crate::kv::STRIPES {
+    for round in 0..crate::STRIPES {
         evacuation.rounds = round;
         let (mut next, mut steps) = (Some(0), 0);
         while let Some(rank) = next {

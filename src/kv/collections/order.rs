@@ -115,7 +115,7 @@ impl OrderHash {
 
 #[cfg(test)]
 mod tests {
-    use crate::kv::collections::{Collection, Layout};
+    use crate::collections::{Collection, Layout};
     use proptest::prelude::*;
     use std::collections::BTreeSet;
     use std::ops::Deref;

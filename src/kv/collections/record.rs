@@ -24,7 +24,7 @@ use super::sorted_set::{BY_MEMBER, BY_SCORE, score_at};
 use super::stream::ENTRY;
 use super::totals::RawPair;
 use super::{Layout, number_at, ordered};
-use crate::kv::parse_integer;
+use crate::parse_integer;
 use std::borrow::Cow;
 use std::cmp::Ordering;
 

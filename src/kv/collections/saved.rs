@@ -9,12 +9,12 @@
 use super::packed::Packer;
 use super::totals::RawPair;
 use super::{Collection, Layout, Slot};
-use crate::kv::entry::blobs::next_field;
-use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
+use crate::entry::blobs::next_field;
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 
 /// Writes one key.
 #[derive(Debug)]
-pub(in crate::kv) struct CollectionSaver {
+pub(crate) struct CollectionSaver {
     pub slot: Slot,
     /// How many of its elements are written, once its head is.
     elements: Option<usize>,
@@ -49,7 +49,7 @@ impl CollectionSaver {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::kv) struct CollectionLoader {
+pub(crate) struct CollectionLoader {
     /// The key that is being read, and how many elements it will have.
     unfinished: Option<(Slot, u64)>,
     packer: Packer,

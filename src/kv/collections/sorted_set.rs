@@ -19,7 +19,7 @@ pub(super) const SCORED_BYTES: usize = 9;
 const SIGN: u64 = 1 << 63;
 
 /// A member with its score.
-pub(crate) type Scored<'a> = (Bytes<'a>, f64);
+pub type Scored<'a> = (Bytes<'a>, f64);
 
 /// A number with the order of the scores. Both zeros are the same score.
 pub(crate) fn ordered(score: f64) -> u64 {
@@ -50,7 +50,7 @@ pub(crate) fn scored<'a>((key, value): Pair<'a>) -> Scored<'a> {
 }
 
 /// Where the second element of a member is or belongs, until the set changes.
-pub(crate) struct MemberPlace {
+pub struct MemberPlace {
     key: Vec<u8>,
     rank: usize,
     /// `None`: the set does not have the member.

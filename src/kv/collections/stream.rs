@@ -14,7 +14,7 @@
 //! The first element always exists, so a stream without entries stays, as in Redis.
 
 use super::{Bytes, Collection, Pair, number_at};
-use crate::util::resp::{Digits, put_bulk};
+use raftkv_util::resp::{Digits, put_bulk};
 use std::fmt;
 use std::ops::Range;
 
@@ -30,7 +30,7 @@ pub(crate) const RETURNED_CONSUMER: &[u8] = b"raftkv:returned";
 
 /// Milliseconds in the high half, and a sequence number in the low half.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct EntryId(pub u128);
+pub struct EntryId(pub u128);
 
 impl EntryId {
     pub const MIN: EntryId = EntryId(0);
@@ -79,20 +79,20 @@ impl fmt::Display for EntryId {
 
 /// What a stream remembers of entries that may be gone.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Top {
+pub struct Top {
     pub last: EntryId,
     pub highest_deleted: EntryId,
     pub added: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Group {
+pub struct Group {
     pub last_delivered: EntryId,
     pub entries_read: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Consumer {
+pub struct Consumer {
     pub seen_ms: u64,
     /// 0: it never got an entry.
     pub active_ms: u64,
@@ -100,7 +100,7 @@ pub(crate) struct Consumer {
 
 /// An entry that was delivered and not acknowledged.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Pending<'a> {
+pub struct Pending<'a> {
     pub delivered_ms: u64,
     pub deliveries: u64,
     pub consumer: &'a [u8],
@@ -116,7 +116,7 @@ impl<'a> Pending<'a> {
 
 /// The pending entries of a group, or of one of its consumers.
 #[derive(Debug, Clone)]
-pub(crate) struct PendingList(Vec<u8>);
+pub struct PendingList(Vec<u8>);
 
 impl PendingList {
     pub fn of_group(group: &[u8]) -> Self {
@@ -130,7 +130,7 @@ impl PendingList {
 
 fn prefix(section: u8, names: &[&[u8]]) -> Vec<u8> {
     let mut key = vec![section];
-    names.iter().for_each(|name| crate::util::codec::put_blob(&mut key, name));
+    names.iter().for_each(|name| raftkv_util::codec::put_blob(&mut key, name));
     key
 }
 

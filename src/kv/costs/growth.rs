@@ -1,14 +1,14 @@
 //! The size of the store, and how much a command can add to it. `--store-bytes-max` limits this size.
 
 use super::units::{EXPIRY_BYTES, ITEM_BYTES};
-use crate::kv::entry::op::{Op, Ops, Step};
-use crate::kv::strings::integer::INTEGER_BYTES_MAX;
-use crate::kv::strings::rope::BLOCK_BYTES;
-use crate::kv::{BUFFER_BYTES_MIN, Command, Expiry, Store, WriteOp};
+use crate::entry::op::{Op, Ops, Step};
+use crate::strings::integer::INTEGER_BYTES_MAX;
+use crate::strings::rope::BLOCK_BYTES;
+use crate::{BUFFER_BYTES_MIN, Command, Expiry, Store, WriteOp};
 
 impl Store {
     /// Bytes that a value of this length adds to the store.
-    pub(in crate::kv) fn growth_by(&self, key: &[u8], value_bytes: usize) -> usize {
+    pub(crate) fn growth_by(&self, key: &[u8], value_bytes: usize) -> usize {
         match self.value_bytes(key) {
             Some(before) => value_bytes.saturating_sub(before),
             None => ITEM_BYTES + key.len() + value_bytes,

@@ -1,8 +1,8 @@
 //! The limits on keys, values and requests.
 
-use crate::kv::entry::op::{Longest, Op, Ops, Step};
-use crate::kv::etcd::{ETCD_ANSWER_BYTES_MAX, EtcdError, check_range, check_txn};
-use crate::kv::{
+use crate::entry::op::{Longest, Op, Ops, Step};
+use crate::etcd::{ETCD_ANSWER_BYTES_MAX, EtcdError, check_range, check_txn};
+use crate::{
     Command, EntryKind, Failure, FailureCode, FunctionsChange, IndexChange, LeaseRequest, Load,
     QueuesChange, Range, ReadOp, Request, STEPS_MAX, Transaction, WATCHED_KEYS_MAX, WriteOp,
 };
@@ -46,7 +46,7 @@ const PAIR_BYTES: usize = 16;
 /// Whether a request may have any number of steps and keys. Those of etcd's API and of the client
 /// library may not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Counts {
+pub enum Counts {
     Limited,
     Unlimited,
 }
@@ -61,7 +61,7 @@ impl Limits {
     /// These limits as far as nearly all requests need them. Buffers, pages and estimates are sized by
     /// these, and larger requests borrow free memory.
     #[inline]
-    pub(crate) fn ordinary(&self) -> Limits {
+    pub fn ordinary(&self) -> Limits {
         Limits {
             key_bytes_max: self.key_bytes_max.min(KEY_BYTES_MAX as u32),
             value_bytes_max: self.value_bytes_max.min(VALUE_BYTES_MAX as u32),
@@ -112,7 +112,7 @@ impl Limits {
         self.check_with(request, Counts::Limited)
     }
 
-    pub(crate) fn check_with(&self, request: &Request, counts: Counts) -> Result<(), Failure> {
+    pub fn check_with(&self, request: &Request, counts: Counts) -> Result<(), Failure> {
         match request {
             Request::Lease(LeaseRequest::KeepAlive { ids }) => {
                 few("leases", ids.len(), READ_KEYS_MAX)
@@ -137,7 +137,7 @@ impl Limits {
     }
 
     /// Refuses a change of queues that is too long, or cannot be read.
-    pub(crate) fn check_queues(&self, command: &[u8]) -> Result<(), Failure> {
+    pub fn check_queues(&self, command: &[u8]) -> Result<(), Failure> {
         let change = QueuesChange::decode(command);
         let has_elements = matches!(change, Ok(QueuesChange::Return(_)));
         let bytes_max = if has_elements { self.command_bytes_max() } else { COMMAND_BYTES_MIN };
@@ -146,7 +146,7 @@ impl Limits {
     }
 
     /// Refuses a change of functions that is too long, or cannot be read.
-    pub(crate) fn check_functions(&self, command: &[u8]) -> Result<(), Failure> {
+    pub fn check_functions(&self, command: &[u8]) -> Result<(), Failure> {
         within(
             "command",
             command.len(),
@@ -157,7 +157,8 @@ impl Limits {
     }
 
     /// Refuses a change of an index that is too long, or whose definition no node could use.
-    pub(crate) fn decode_index_change(&self, command: &[u8]) -> Result<IndexChange, Failure> {
+    #[cfg(feature = "server")]
+    pub fn decode_index_change(&self, command: &[u8]) -> Result<IndexChange, Failure> {
         let bytes_max = u32::try_from(self.command_bytes_max()).unwrap_or(u32::MAX);
         within("command", command.len(), bytes_max)?;
         let change = IndexChange::decode(command).map_err(|malformed| malformed.to_string());
@@ -176,7 +177,7 @@ impl Limits {
 
     /// Also shows each step of a write to `visit`. Every further pass would decode all steps again.
     #[inline]
-    pub(crate) fn decode_visiting<'a>(
+    pub fn decode_visiting<'a>(
         &self,
         command: &'a [u8],
         counts: Counts,
@@ -205,19 +206,19 @@ impl Limits {
     }
 
     /// The step of a load that these bytes are, if it passes [`Limits::check`].
-    pub(crate) fn decode_load<'a>(&self, command: &'a [u8]) -> Result<Load<'a>, Failure> {
+    pub fn decode_load<'a>(&self, command: &'a [u8]) -> Result<Load<'a>, Failure> {
         let load = Load::decode(command)
             .map_err(|malformed| refused(FailureCode::Malformed, malformed.to_string()))?;
         load.longest_put().map_or(Ok(()), |put| self.check_lengths(&put, command.len()))?;
         Ok(load)
     }
 
-    pub(crate) fn check_key(&self, bytes: usize) -> Result<(), Failure> {
+    pub fn check_key(&self, bytes: usize) -> Result<(), Failure> {
         within("key", bytes, self.key_bytes_max)
     }
 
     /// For an argument of a command, which may be a key or a value.
-    pub(crate) fn check_value(&self, bytes: usize) -> Result<(), Failure> {
+    pub fn check_value(&self, bytes: usize) -> Result<(), Failure> {
         within("value", bytes, self.value_bytes_max.max(self.key_bytes_max))
     }
 

@@ -7,7 +7,7 @@ const MOVE_COPIES: usize = 4;
 const MOVE_OVERHEAD_BYTES: usize = 16 * 1024;
 
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct ScriptGrowth {
+pub struct ScriptGrowth {
     /// The sums over the keys that have become larger, and over those that have become smaller.
     added_bytes: usize,
     freed_bytes: usize,

@@ -6,11 +6,11 @@
 //! it does not name.
 
 use super::units::{BYTES_PER_WORK, OP_WORK};
-use crate::kv::entry::op::{Longest, Op, Step};
-use crate::kv::redis::Db;
-use crate::kv::strings::integer::INTEGER_BYTES_MAX;
-use crate::kv::{BUFFER_BYTES_MIN, Key};
-use crate::kv::{Command, RANGE_WORK_MAX, Range, ReadOp, Store};
+use crate::entry::op::{Longest, Op, Step};
+use crate::redis::Db;
+use crate::strings::integer::INTEGER_BYTES_MAX;
+use crate::{BUFFER_BYTES_MIN, Key};
+use crate::{Command, RANGE_WORK_MAX, Range, ReadOp, Store};
 use std::collections::BTreeSet;
 
 /// A step of a search is one unit.
@@ -99,7 +99,7 @@ impl Op<'_> {
 
 /// What the steps of one write need together.
 #[derive(Default)]
-pub(crate) struct NeedsSum {
+pub struct NeedsSum {
     needs: Needs,
     searched: usize,
     /// Only the first append to a key hashes its value.

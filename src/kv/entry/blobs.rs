@@ -1,6 +1,6 @@
 //! Several keys, or alternating keys and values, in the bytes of a command.
 
-use crate::util::codec::{Malformed, Reader, put_blob, put_u32};
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_u32};
 use std::fmt;
 
 /// One or more byte strings, such as the keys of a request, in their encoding: their number, then each
@@ -33,7 +33,7 @@ impl<'a> Blobs<'a> {
         out
     }
 
-    pub(in crate::kv) fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
+    pub(crate) fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         let count = reader.u32("number of keys")?;
         if count == 0 {
             return Err(Malformed("number of keys"));
@@ -46,7 +46,7 @@ impl<'a> Blobs<'a> {
         Ok(Blobs { count, bytes })
     }
 
-    pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_u32(out, self.count);
         out.extend_from_slice(self.bytes);
     }
@@ -65,14 +65,15 @@ impl<'a> Blobs<'a> {
         std::iter::from_fn(move || reader.blob("one of several keys").ok())
     }
 
-    pub(crate) fn to_vec(self) -> Vec<&'a [u8]> {
+    #[doc(hidden)]
+    pub fn to_vec(self) -> Vec<&'a [u8]> {
         let mut all = Vec::with_capacity(self.count());
         all.extend(self.iter());
         all
     }
 
     /// Up to `count` blobs from the one whose encoding begins at this byte.
-    pub(in crate::kv) fn part(&self, start: usize, count: usize) -> Self {
+    pub(crate) fn part(&self, start: usize, count: usize) -> Self {
         let rest = Blobs { count: 0, bytes: &self.bytes[start..] };
         let lengths = rest.iter().take(count).map(|blob| size_of::<u32>() + blob.len());
         let (count, end) = lengths.fold((0, 0), |(count, end), length| (count + 1, end + length));
@@ -93,13 +94,13 @@ impl fmt::Debug for Blobs<'_> {
 }
 
 /// No configuration allows a longer key or value.
-pub(in crate::kv) const FIELD_BYTES_MAX: usize = 512 * 1024 * 1024;
+pub(crate) const FIELD_BYTES_MAX: usize = 512 * 1024 * 1024;
 
 /// A blob, and the bytes after it.
-pub(in crate::kv) type Field<'a> = (&'a [u8], &'a [u8]);
+pub(crate) type Field<'a> = (&'a [u8], &'a [u8]);
 
 /// The first blob of a piece of a snapshot. `None`: it continues in the next piece.
-pub(in crate::kv) fn next_field(bytes: &[u8]) -> Result<Option<Field<'_>>, Malformed> {
+pub(crate) fn next_field(bytes: &[u8]) -> Result<Option<Field<'_>>, Malformed> {
     let mut reader = Reader::new(bytes);
     let Ok(len) = reader.u32("length") else { return Ok(None) };
     let len = len as usize;

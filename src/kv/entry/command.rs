@@ -8,15 +8,15 @@ use super::level::{
 };
 use super::op::Ops;
 use super::opcode::{Cost, Family, Keys, NAMES_LEASE, OF_SESSION, Opcode, Traits};
-use crate::kv::lifetime::leases::is_negative;
-use crate::kv::redis::Invocation;
-use crate::kv::redis::USUAL_DATABASES;
-use crate::kv::{
+use crate::lifetime::leases::is_negative;
+use crate::redis::Invocation;
+use crate::redis::USUAL_DATABASES;
+use crate::{
     Blobs, EntryKind, Envelope, EtcdTxn, Eviction, FunctionsChange, LEVEL_8, LeaseChange, Load,
     Outcome, QueuesChange, RemoveDue, TimeShift, TimedOp, Transaction, UsersChange,
 };
-use crate::raft::{Bytes, Index};
-use crate::util::codec::{
+use raftkv_raft::{Bytes, Index};
+use raftkv_util::codec::{
     Malformed, Reader, put_blob, put_bool, put_i64, put_option, put_u8, put_u32, put_u64,
 };
 use std::ops::Range;
@@ -129,7 +129,7 @@ const EQUALS: u8 = 3;
 impl<'a> WriteOp<'a> {
     /// True if a script lost a `WATCH` conflict, or a blocking command found nothing. It runs again with
     /// the same sequence number, so the session must not cache this outcome.
-    pub(in crate::kv) fn is_tried_again(&self, outcome: &Outcome) -> bool {
+    pub(crate) fn is_tried_again(&self, outcome: &Outcome) -> bool {
         let has_reply =
             || matches!(self.ops(), Ops::Transaction(Transaction { reply: Some(_), .. }));
         (matches!(outcome, Outcome::Transaction(None)) && has_reply())
@@ -141,7 +141,7 @@ impl<'a> WriteOp<'a> {
     }
 
     #[inline]
-    pub(in crate::kv) fn opcode(&self) -> Opcode {
+    pub(crate) fn opcode(&self) -> Opcode {
         match self {
             WriteOp::Put { .. } => Opcode::Put,
             WriteOp::Delete { .. } => Opcode::Delete,
@@ -157,7 +157,7 @@ impl<'a> WriteOp<'a> {
         }
     }
 
-    pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         match *self {
             WriteOp::Put { key, value } => {
                 put_blob(out, key);
@@ -202,7 +202,7 @@ impl<'a> WriteOp<'a> {
 
     /// Reads an operation that has no timestamp.
     #[inline(always)]
-    pub(in crate::kv) fn read(opcode: Opcode, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
+    pub(crate) fn read(opcode: Opcode, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         let expected = |reader: &mut Reader<'a>| {
             reader.option("expected value", |reader| reader.blob("expected value"))
         };
@@ -275,7 +275,7 @@ impl<'a> WriteOp<'a> {
 
 impl Ops<'_> {
     /// The oldest feature level whose nodes know the leases that it attaches keys to.
-    pub(in crate::kv) fn level_of_leases(&self) -> FeatureLevel {
+    pub(crate) fn level_of_leases(&self) -> FeatureLevel {
         let mut level = FIRST_LEVEL;
         self.for_each_step(|step| {
             step.op.for_each_key(|used| match used.lease {
@@ -299,14 +299,14 @@ impl<'a> Condition<'a> {
     }
 
     /// The length of the value in the condition, in bytes.
-    pub(in crate::kv) fn value_bytes(&self) -> usize {
+    pub(crate) fn value_bytes(&self) -> usize {
         match self {
             Condition::Equals(value) => value.len(),
             Condition::Always | Condition::Absent | Condition::Present => 0,
         }
     }
 
-    pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         match *self {
             Condition::Always => put_u8(out, ALWAYS),
             Condition::Absent => put_u8(out, ABSENT),
@@ -318,7 +318,7 @@ impl<'a> Condition<'a> {
         }
     }
 
-    pub(in crate::kv) fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
+    pub(crate) fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         Ok(match reader.u8("condition")? {
             ALWAYS => Condition::Always,
             ABSENT => Condition::Absent,
@@ -386,17 +386,17 @@ impl<'a> Command<'a> {
     }
 
     /// Whether the bytes are something that a log entry may hold.
-    pub(crate) fn check_form(bytes: &[u8]) -> Result<(), Malformed> {
+    pub fn check_form(bytes: &[u8]) -> Result<(), Malformed> {
         match EntryKind::of(bytes) {
             EntryKind::Command => Command::decode(bytes).map(drop),
             EntryKind::Envelope => Envelope::check_form(bytes),
             EntryKind::Eviction => Eviction::decode(bytes).map(drop),
             EntryKind::Functions => FunctionsChange::decode(bytes).map(drop),
-            EntryKind::Index => crate::kv::IndexChange::decode(bytes).map(drop),
+            EntryKind::Index => crate::IndexChange::decode(bytes).map(drop),
             EntryKind::Load => Load::decode(bytes).map(drop),
             EntryKind::Queues => QueuesChange::decode(bytes).map(drop),
             EntryKind::RemoveDue => RemoveDue::decode(bytes).map(drop),
-            EntryKind::Settings => crate::kv::SettingChange::of_entry(bytes).map(drop),
+            EntryKind::Settings => crate::SettingChange::of_entry(bytes).map(drop),
             EntryKind::TimeShift => TimeShift::decode(bytes).map(drop),
         }
     }
@@ -468,8 +468,8 @@ impl<'a> Command<'a> {
     }
 
     /// Whether it may use collections or databases.
-    pub(crate) fn needs_collections(bytes: &[u8]) -> bool {
-        Self::level(bytes) >= crate::kv::COLLECTIONS_LEVEL
+    pub fn needs_collections(bytes: &[u8]) -> bool {
+        Self::level(bytes) >= crate::COLLECTIONS_LEVEL
     }
 
     /// The oldest version of the protocol whose nodes can apply it.
@@ -483,10 +483,10 @@ impl<'a> Command<'a> {
         if EntryKind::of(bytes) == EntryKind::Load {
             return Load::level(bytes);
         } else if EntryKind::of(bytes) == EntryKind::Index {
-            return crate::kv::IndexChange::level(bytes);
+            return crate::IndexChange::level(bytes);
         }
         let Some(Traits { level: of_opcode, family, .. }) = Traits::of(bytes) else {
-            let least = if Envelope::is_dated(bytes) { crate::kv::LEVEL_9 } else { LEVEL_8 };
+            let least = if Envelope::is_dated(bytes) { crate::LEVEL_9 } else { LEVEL_8 };
             let of_envelope = |it: Envelope<'_>| Command::level(it.command).max(least);
             let envelope =
                 Envelope::of(bytes).filter(|it| EntryKind::of(it.command) != EntryKind::Envelope);
@@ -546,11 +546,11 @@ impl<'a> Command<'a> {
         }
     }
 
-    pub(crate) fn stamp_in(bytes: &[u8]) -> Option<u64> {
+    pub fn stamp_in(bytes: &[u8]) -> Option<u64> {
         Reader::new(bytes.get(stamp_at(bytes)?)?).u64("stamp").ok()
     }
 
-    pub(in crate::kv) fn stamp_in_place(bytes: &mut [u8], stamp: u64) {
+    pub(crate) fn stamp_in_place(bytes: &mut [u8], stamp: u64) {
         if let Some(place) = stamp_at(bytes).and_then(|at| bytes.get_mut(at)) {
             place.copy_from_slice(&stamp.to_be_bytes());
         }
@@ -564,9 +564,9 @@ fn level_of_logged_commands(command: &[u8]) -> FeatureLevel {
         // The database and the kind of the operation come first. Kind 0 is a command.
         let fields = stamp_at(command).and_then(|stamp| command.get(stamp.end..));
         match fields {
-            Some([db, ..]) if usize::from(*db) >= USUAL_DATABASES => return crate::kv::LEVEL_13,
+            Some([db, ..]) if usize::from(*db) >= USUAL_DATABASES => return crate::LEVEL_13,
             Some([_, 0, invocation @ ..]) => return Invocation::level_of(invocation),
-            Some([_, crate::kv::redis::PUBLISH, ..]) => return crate::kv::LEVEL_9,
+            Some([_, crate::redis::PUBLISH, ..]) => return crate::LEVEL_9,
             _ => {}
         }
     } else if matches!(opcode, Some(Opcode::LeveledTransaction | Opcode::LeveledScript))

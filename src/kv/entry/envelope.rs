@@ -6,17 +6,17 @@
 //! From feature level 9 on, an envelope may also carry the leader's time, for a command that has no
 //! stamp. Only a restore to a point in time reads that.
 
-use crate::kv::{Command, EntryKind, Outcome};
-use crate::raft::{Bytes, NodeId, Payload};
-use crate::util::codec::{Malformed, Reader, put_u8, put_u32, put_u64};
+use crate::{Command, EntryKind, Outcome};
+use raftkv_raft::{Bytes, NodeId, Payload};
+use raftkv_util::codec::{Malformed, Reader, put_u8, put_u32, put_u64};
 
 /// The first byte. It is no opcode, so no client can send an envelope.
-pub(in crate::kv) const ENVELOPE: u8 = 29;
+pub(crate) const ENVELOPE: u8 = 29;
 /// The first byte of an envelope that begins with a time.
-pub(in crate::kv) const DATED_ENVELOPE: u8 = 47;
+pub(crate) const DATED_ENVELOPE: u8 = 47;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Envelope<'a> {
+pub struct Envelope<'a> {
     pub node: NodeId,
     /// The id of the forwarded request.
     pub id: u64,
@@ -28,7 +28,7 @@ pub(crate) struct Envelope<'a> {
 }
 
 impl<'a> Envelope<'a> {
-    pub(in crate::kv) fn is_dated(bytes: &[u8]) -> bool {
+    pub(crate) fn is_dated(bytes: &[u8]) -> bool {
         bytes.first() == Some(&DATED_ENVELOPE)
     }
 
@@ -45,7 +45,7 @@ impl<'a> Envelope<'a> {
                 Reader::new(&bytes[1..]).u64("time of a command").ok()
             }
             _ => Command::stamp_in(Envelope::command_in(payload))
-                .map(|stamp| crate::kv::Stamp::decode(stamp, crate::kv::LEVEL_8).now_ms)
+                .map(|stamp| crate::Stamp::decode(stamp, crate::LEVEL_8).now_ms)
                 .filter(|time_ms| *time_ms > 0),
         }
     }
@@ -90,7 +90,7 @@ impl<'a> Envelope<'a> {
         Ok(outcome)
     }
 
-    pub(in crate::kv) fn check_form(bytes: &'a [u8]) -> Result<(), Malformed> {
+    pub(crate) fn check_form(bytes: &'a [u8]) -> Result<(), Malformed> {
         let envelope = Envelope::decode(bytes)?;
         if !envelope.reply.is_empty() {
             envelope.script_outcome()?;

@@ -5,27 +5,27 @@ use super::opcode::{Family, Opcode};
 
 /// Each kind names the type that decodes it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum EntryKind {
-    /// [`crate::kv::Command`], which also refuses all bytes that have no kind.
+pub enum EntryKind {
+    /// [`crate::Command`], which also refuses all bytes that have no kind.
     Command,
-    /// [`crate::kv::Envelope`]: a fence, or a command of another kind with the request that it comes
+    /// [`crate::Envelope`]: a fence, or a command of another kind with the request that it comes
     /// from.
     Envelope,
-    /// [`crate::kv::Eviction`].
+    /// [`crate::Eviction`].
     Eviction,
-    /// [`crate::kv::FunctionsChange`].
+    /// [`crate::FunctionsChange`].
     Functions,
-    /// [`crate::kv::IndexChange`].
+    /// [`crate::IndexChange`].
     Index,
-    /// [`crate::kv::Load`].
+    /// [`crate::Load`].
     Load,
-    /// [`crate::kv::QueuesChange`].
+    /// [`crate::QueuesChange`].
     Queues,
-    /// [`crate::kv::RemoveDue`].
+    /// [`crate::RemoveDue`].
     RemoveDue,
-    /// [`crate::kv::SettingChange`].
+    /// [`crate::SettingChange`].
     Settings,
-    /// [`crate::kv::TimeShift`].
+    /// [`crate::TimeShift`].
     TimeShift,
 }
 

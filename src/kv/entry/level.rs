@@ -1,8 +1,8 @@
 //! Feature levels. Members agree on a level once all of them understand it, and until then no leader
 //! proposes an entry that needs it. That keeps a cluster of mixed versions in step.
 
-use crate::raft::Membership;
-use crate::util::codec::Malformed;
+use raftkv_raft::Membership;
+use raftkv_util::codec::Malformed;
 
 /// A feature level says which kinds of data a cluster may store, and so which releases can be members.
 /// It has the number of the version of the protocol that has introduced it.
@@ -20,17 +20,17 @@ pub(crate) const COLLECTIONS_LEVEL: FeatureLevel = 7;
 /// Members that have agreed on this level apply some entries with corrected results, the entry that
 /// removes due keys, and the Redis commands whose rows name it.
 /// Only [`Membership::level`] tells whether it is in force.
-pub(crate) const LEVEL_8: FeatureLevel = 8;
+pub const LEVEL_8: FeatureLevel = 8;
 /// The level of release 0.5.0. Like level 8, it is in force only by the members' agreement.
-pub(crate) const LEVEL_9: FeatureLevel = 9;
+pub const LEVEL_9: FeatureLevel = 9;
 /// The level of release 0.6.0, which also needs the members' agreement.
 pub(crate) const LEVEL_10: FeatureLevel = 10;
 /// The level of release 0.7.0, which also needs the members' agreement.
 pub(crate) const LEVEL_11: FeatureLevel = 11;
 /// The level of release 0.8.0, which also needs the members' agreement.
-pub(crate) const LEVEL_12: FeatureLevel = 12;
+pub const LEVEL_12: FeatureLevel = 12;
 /// The level of release 0.9.0, which also needs the members' agreement.
-pub(crate) const LEVEL_13: FeatureLevel = 13;
+pub const LEVEL_13: FeatureLevel = 13;
 /// The level of release 0.10.0, which also needs the members' agreement.
 pub(crate) const LEVEL_14: FeatureLevel = 14;
 /// The lowest level at which a cluster serves: that of the previous release.
@@ -46,6 +46,6 @@ pub fn check_members(membership: &Membership) -> Result<(), Malformed> {
 
 /// Whether all members count the versions of keys. Those of version 0.1.0 do not. Snapshots have the
 /// versions only then.
-pub(in crate::kv) fn members_count_versions(membership: &Membership) -> bool {
+pub(crate) fn members_count_versions(membership: &Membership) -> bool {
     membership.level >= VERSIONS_LEVEL
 }

@@ -5,24 +5,24 @@
 //! databases is nested inside one. This file translates them into a flat [`Op`] that borrows from them
 //! and allocates nothing. Limits, estimates, access rules, scripts and execution know only that.
 
-use crate::kv::redis::{Db, Invocation, Reading, RedisOp, Sees, Writing};
-use crate::kv::{
+use crate::redis::{Db, Invocation, Reading, RedisOp, Sees, Writing};
+use crate::{
     Blobs, Condition, Expiry, KeyAccess, LeaseId, ReadOp, TimeCondition, TimedOp, Transaction,
     TransactionStep, WriteOp,
 };
-use crate::raft::Index;
+use raftkv_raft::Index;
 use std::convert::Infallible;
 
 /// The operations of one write.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Ops<'a> {
+pub enum Ops<'a> {
     One(Step<'a>),
     Transaction(Transaction<'a>),
 }
 
 /// An operation in a database.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Step<'a> {
+pub struct Step<'a> {
     pub db: Db,
     /// Its encoding names the database, even if that is 0. This needs feature level 7, and only Redis
     /// clients can send it.
@@ -31,7 +31,7 @@ pub(crate) struct Step<'a> {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Op<'a> {
+pub enum Op<'a> {
     /// Writes the value if the condition holds.
     Set {
         key: &'a [u8],
@@ -91,10 +91,10 @@ pub(crate) enum Op<'a> {
     Read(&'a ReadOp, Sees),
 }
 
-/// Which [`crate::kv::Outcome`] a `Set` or a `Remove` gives. Its opcode decides that for good, because
+/// Which [`crate::Outcome`] a `Set` or a `Remove` gives. Its opcode decides that for good, because
 /// snapshots store outcomes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Report {
+pub enum Report {
     /// Of a `Set` without a condition or an expiry.
     Put,
     Deleted,
@@ -106,7 +106,7 @@ pub(crate) enum Report {
 
 /// What an operation does with a key that it names.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct KeyUse<'a> {
+pub struct KeyUse<'a> {
     pub key: &'a [u8],
     /// What the user needs. An outcome that depends on the value counts as a read.
     pub access: KeyAccess,
@@ -116,9 +116,9 @@ pub(crate) struct KeyUse<'a> {
     pub lease: Option<LeaseId>,
 }
 
-/// The lengths to which [`crate::kv::Limits`] apply, in bytes.
+/// The lengths to which [`crate::Limits`] apply, in bytes.
 #[derive(Debug, Clone, Copy, Default)]
-pub(in crate::kv) struct Longest {
+pub(crate) struct Longest {
     pub key_bytes: usize,
     pub value_bytes: usize,
 }
@@ -128,7 +128,7 @@ pub(in crate::kv) struct Longest {
 
 impl<'a> WriteOp<'a> {
     #[inline(always)]
-    pub(crate) fn ops(&self) -> Ops<'a> {
+    pub fn ops(&self) -> Ops<'a> {
         let set = |key, value, condition, report| Op::Set {
             key,
             value,
@@ -196,7 +196,7 @@ fn typed_op(encoded: &[u8]) -> Op<'_> {
 impl TransactionStep<'_> {
     /// In a script, a command may become a whole transaction.
     #[inline]
-    pub(crate) fn ops(&self) -> Ops<'_> {
+    pub fn ops(&self) -> Ops<'_> {
         match self {
             TransactionStep::Write(op) => op.ops(),
             TransactionStep::Timed(op) => op.ops(),
@@ -206,7 +206,7 @@ impl TransactionStep<'_> {
 
     /// For a step that was decoded from a transaction.
     #[inline]
-    pub(in crate::kv) fn step(&self) -> Step<'_> {
+    pub(crate) fn step(&self) -> Step<'_> {
         match self.ops() {
             Ops::One(step) => step,
             Ops::Transaction(_) => unreachable!("decoding refuses a nested transaction"),
@@ -216,7 +216,7 @@ impl TransactionStep<'_> {
 
 impl ReadOp {
     #[inline]
-    pub(crate) fn step(&self) -> Step<'_> {
+    pub fn step(&self) -> Step<'_> {
         let ReadOp::Redis(read) = self else {
             return Step::in_first_db(Op::Read(self, Sees::Strings));
         };
@@ -245,7 +245,7 @@ impl<'a> Step<'a> {
 
 impl Transaction<'_> {
     /// Visits the watched keys, each as an [`Op::Watch`], and then the steps, up to the first error.
-    pub(crate) fn try_for_each_step<E>(
+    pub fn try_for_each_step<E>(
         &self,
         mut visit: impl FnMut(&Step<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
@@ -255,7 +255,7 @@ impl Transaction<'_> {
         self.steps.iter().try_for_each(|step| visit(&step.step()))
     }
 
-    pub(in crate::kv) fn for_each_step(&self, mut visit: impl FnMut(&Step<'_>)) {
+    pub(crate) fn for_each_step(&self, mut visit: impl FnMut(&Step<'_>)) {
         let Ok(()) = self.try_for_each_step::<Infallible>(|step| {
             visit(step);
             Ok(())
@@ -274,7 +274,7 @@ impl Ops<'_> {
     }
 
     #[inline]
-    pub(in crate::kv) fn longest(&self) -> Longest {
+    pub(crate) fn longest(&self) -> Longest {
         match self {
             Ops::One(step) => step.op.longest(),
             Ops::Transaction(transaction) => {
@@ -345,7 +345,7 @@ impl<'a> Op<'a> {
     }
 
     #[inline(always)]
-    pub(in crate::kv) fn longest(&self) -> Longest {
+    pub(crate) fn longest(&self) -> Longest {
         if let Op::Read(read, _) = self {
             return Longest { key_bytes: read.limited_key_bytes(), value_bytes: 0 };
         }
@@ -362,7 +362,7 @@ impl<'a> Op<'a> {
 
     /// The key whose old value is in the outcome.
     #[inline]
-    pub(in crate::kv) fn returned_key(&self) -> Option<&'a [u8]> {
+    pub(crate) fn returned_key(&self) -> Option<&'a [u8]> {
         match *self {
             Op::Set { key, report: Report::OldValue, .. }
             | Op::Remove { key, report: Report::OldValue, .. }
@@ -373,7 +373,7 @@ impl<'a> Op<'a> {
 
     /// Whether it returns the old value of its key, or compares it.
     #[inline]
-    pub(in crate::kv) fn sees_value(&self) -> bool {
+    pub(crate) fn sees_value(&self) -> bool {
         self.returned_key().is_some()
             || matches!(
                 self,
@@ -386,7 +386,7 @@ impl<'a> Op<'a> {
 
 impl Longest {
     #[inline]
-    pub(in crate::kv) fn include(&mut self, other: Longest) {
+    pub(crate) fn include(&mut self, other: Longest) {
         self.key_bytes = self.key_bytes.max(other.key_bytes);
         self.value_bytes = self.value_bytes.max(other.value_bytes);
     }

@@ -3,7 +3,7 @@
 //! A released number never changes. No match in the codecs has a wildcard arm, so the compiler lists
 //! every place that must know about a new opcode. `wire-protocol.md` describes the fields of each.
 
-use crate::kv::{
+use crate::{
     COLLECTIONS_LEVEL, EntryKind, FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, LEVEL_8, LEVEL_9,
     LEVEL_10, LEVEL_11, LEVEL_12, LEVEL_13, USERS_LEVEL,
 };
@@ -14,7 +14,7 @@ macro_rules! opcodes {
         $(#[$doc])*
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         #[repr(u8)]
-        pub(crate) enum $name {
+        pub enum $name {
             $($(#[$note])* $variant = $byte,)*
         }
 
@@ -122,13 +122,13 @@ opcodes! {
 }
 
 /// A flag beside the opcode in a command's first byte: a session and a sequence number follow.
-pub(in crate::kv) const OF_SESSION: u8 = 0x40;
+pub(crate) const OF_SESSION: u8 = 0x40;
 /// Another flag: the command attaches a key to a lease, which needs [`USERS_LEVEL`].
-pub(in crate::kv) const NAMES_LEASE: u8 = 0x80;
+pub(crate) const NAMES_LEASE: u8 = 0x80;
 
-/// Which variant of [`crate::kv::Command`] an opcode decodes to.
+/// Which variant of [`crate::Command`] an opcode decodes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::kv) enum Family {
+pub(crate) enum Family {
     OpenSession,
     Write,
     /// A write whose fields follow the leader's timestamp.
@@ -143,7 +143,7 @@ pub(in crate::kv) enum Family {
 
 /// What a node needs to know about a command before it decodes it.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::kv) struct Traits {
+pub(crate) struct Traits {
     pub family: Family,
     /// The oldest feature level whose nodes can apply it.
     pub level: FeatureLevel,
@@ -152,7 +152,7 @@ pub(in crate::kv) struct Traits {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::kv) enum Keys {
+pub(crate) enum Keys {
     /// Exactly one key, which is the first field.
     One,
     /// No key, or any number of keys.
@@ -160,10 +160,10 @@ pub(in crate::kv) enum Keys {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::kv) enum Cost {
+pub(crate) enum Cost {
     /// The length of the command tells what it costs to apply.
     ByLength,
-    /// The cost depends on the state, so the leader estimates it first ([`crate::kv::Command::needs`]).
+    /// The cost depends on the state, so the leader estimates it first ([`crate::Command::needs`]).
     ByState,
 }
 
@@ -189,17 +189,17 @@ impl Traits {
 impl Opcode {
     /// The opcode of an encoded command, without its flags.
     #[inline]
-    pub(crate) fn of(command: &[u8]) -> Option<Self> {
+    pub fn of(command: &[u8]) -> Option<Self> {
         Opcode::from_byte(command.first()? & !(OF_SESSION | NAMES_LEASE))
     }
 
     /// The oldest feature level whose nodes can apply it.
-    pub(crate) fn level(self) -> FeatureLevel {
+    pub fn level(self) -> FeatureLevel {
         self.traits().level
     }
 
     #[inline]
-    pub(in crate::kv) const fn traits(self) -> Traits {
+    pub(crate) const fn traits(self) -> Traits {
         TRAITS[self as usize].expect("the table has every opcode")
     }
 

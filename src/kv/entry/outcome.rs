@@ -1,12 +1,12 @@
 //! The outcome of a write, and its encoding in answers and in the session table of a snapshot.
 
 use super::transaction::STEP_ANSWER_BYTES;
-use crate::kv::etcd::{EtcdResult, put_result, read_result};
-use crate::kv::{Found, UserError, Value};
-use crate::util::codec::{
+use crate::etcd::{EtcdResult, put_result, read_result};
+use crate::{Found, UserError, Value};
+use raftkv_util::codec::{
     Malformed, Reader, put_blob, put_bool, put_i64, put_option, put_u8, put_u64,
 };
-use crate::util::codec::{put_list, read_list};
+use raftkv_util::codec::{put_list, read_list};
 
 /// The outcome of a committed write.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -195,7 +195,8 @@ impl Outcome {
     }
 
     /// The approximate length of the values in it that may be long, in bytes.
-    pub(crate) fn value_bytes(&self) -> usize {
+    #[doc(hidden)]
+    pub fn value_bytes(&self) -> usize {
         match self {
             Outcome::Changed { old: Some(value), .. } => value.len(),
             Outcome::Transaction(Some(steps)) => steps.iter().map(StepOutcome::bytes).sum(),
@@ -231,7 +232,8 @@ impl Outcome {
 
 impl StepOutcome {
     /// Its length in bytes, never less than that of its encoding.
-    pub(crate) fn bytes(&self) -> usize {
+    #[doc(hidden)]
+    pub fn bytes(&self) -> usize {
         let values = match self {
             StepOutcome::Written(outcome) => outcome.value_bytes(),
             StepOutcome::Found(found) => found.bytes(),

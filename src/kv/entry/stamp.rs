@@ -4,16 +4,16 @@
 //! the entry may build or reply, and every node stops at the same step if it needs more. Entries
 //! without an allowance have the fixed bounds of feature level 7.
 
-use crate::kv::FeatureLevel;
-use crate::kv::redis::Bounds;
-use crate::kv::rules::{MEASURED_STAMPS, STAMPED_ALLOWANCE};
+use crate::FeatureLevel;
+use crate::redis::Bounds;
+use crate::rules::{MEASURED_STAMPS, STAMPED_ALLOWANCE};
 
 /// From feature level 8 on, the time has the lower bits of the stamp, and the allowance in MiB the rest.
 const TIME_BITS: u32 = 48;
 const MIB: usize = 1024 * 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Stamp {
+pub struct Stamp {
     /// In milliseconds of Unix time.
     pub now_ms: u64,
     /// It is rounded down to whole MiB, of which it must have one.
@@ -26,7 +26,7 @@ impl Stamp {
     pub const MEASURED_BYTES: usize = MIB.saturating_mul(u16::MAX as usize);
     pub const ALLOWANCE_BYTES_MAX: usize = Stamp::MEASURED_BYTES - MIB;
 
-    pub(in crate::kv) fn is_measured(self, agreed_level: FeatureLevel) -> bool {
+    pub(crate) fn is_measured(self, agreed_level: FeatureLevel) -> bool {
         agreed_level >= MEASURED_STAMPS && self.allowance_bytes == Some(Stamp::MEASURED_BYTES)
     }
 
@@ -47,7 +47,7 @@ impl Stamp {
         }
     }
 
-    pub(in crate::kv) fn bounds(self) -> Bounds {
+    pub(crate) fn bounds(self) -> Bounds {
         self.allowance_bytes.map_or(Bounds::MAX, Bounds::allowance)
     }
 }

@@ -5,11 +5,11 @@
 //! retries it.
 
 use super::opcode::{Family, Keys, Opcode};
-use crate::kv::redis::level_of_db;
-use crate::kv::redis::{RedisOp, Writing};
-use crate::kv::{COLLECTIONS_LEVEL, Command, FeatureLevel, ReadOp, RequestId, TimedOp, WriteOp};
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u32, put_u64};
+use crate::redis::level_of_db;
+use crate::redis::{RedisOp, Writing};
+use crate::{COLLECTIONS_LEVEL, Command, FeatureLevel, ReadOp, RequestId, TimedOp, WriteOp};
+use raftkv_raft::Index;
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_u8, put_u32, put_u64};
 use std::fmt;
 use std::ops::Range;
 
@@ -87,7 +87,7 @@ pub struct StepBuffer {
 
 /// The end of a [`StepBuffer`] at some time.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct StepMark {
+pub struct StepMark {
     count: u32,
     bytes: usize,
     names_lease: bool,
@@ -97,7 +97,7 @@ pub(crate) struct StepMark {
 /// A decoded transaction without its bytes. Decoding checks every step, so an entry that takes many
 /// turns would take quadratic time if each turn decoded it again.
 #[derive(Debug)]
-pub(in crate::kv) struct Outline {
+pub(crate) struct Outline {
     request: Option<RequestId>,
     stamp: u64,
     /// All its bytes are empty. The ranges say where they are in the entry.
@@ -142,7 +142,7 @@ impl Outline {
 }
 
 impl<'a> Transaction<'a> {
-    pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_u32(out, self.watched.count);
         out.extend_from_slice(self.watched.bytes);
         put_u32(out, self.answer_bytes_max);
@@ -153,7 +153,7 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    pub(in crate::kv) fn read(reader: &mut Reader<'a>, has_reply: bool) -> Result<Self, Malformed> {
+    pub(crate) fn read(reader: &mut Reader<'a>, has_reply: bool) -> Result<Self, Malformed> {
         Ok(Transaction {
             watched: Watched::read(reader)?,
             answer_bytes_max: reader.u32("longest answer")?,
@@ -202,7 +202,7 @@ impl<'a> Steps<'a> {
         Ok(Steps { count, bytes, names_lease, redis_level })
     }
 
-    pub(in crate::kv) fn names_lease(&self) -> bool {
+    pub(crate) fn names_lease(&self) -> bool {
         self.names_lease
     }
 
@@ -211,28 +211,28 @@ impl<'a> Steps<'a> {
     }
 
     /// The length of their encoding.
-    pub(in crate::kv) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes.len()
     }
 
-    pub(crate) fn needs_collections(&self) -> bool {
+    pub fn needs_collections(&self) -> bool {
         self.redis_level >= COLLECTIONS_LEVEL
     }
 
     /// The highest level of the steps that use collections or databases; 0 if there is no such step.
-    pub(crate) fn redis_level(&self) -> FeatureLevel {
+    pub fn redis_level(&self) -> FeatureLevel {
         self.redis_level
     }
 
     /// The step whose encoding begins at this byte, and where it ends.
-    pub(in crate::kv) fn at(&self, start: usize) -> Option<(TransactionStep<'a>, usize)> {
+    pub(crate) fn at(&self, start: usize) -> Option<(TransactionStep<'a>, usize)> {
         let mut reader = Reader::new(&self.bytes[start..]);
         let step = TransactionStep::read(&mut reader).ok()?;
         Some((step, self.bytes.len() - reader.rest().len()))
     }
 
     /// The bytes of each step.
-    pub(crate) fn encodings(self) -> impl Iterator<Item = &'a [u8]> {
+    pub fn encodings(self) -> impl Iterator<Item = &'a [u8]> {
         let mut end = 0;
         std::iter::from_fn(move || {
             let start = end;
@@ -262,12 +262,12 @@ impl<'a> TransactionStep<'a> {
     }
 
     /// See [`Steps::redis_level`].
-    pub(crate) fn redis_level(&self) -> FeatureLevel {
+    pub fn redis_level(&self) -> FeatureLevel {
         match self {
             TransactionStep::Timed(TimedOp::Redis(op)) => level_of_db(op.db).max(match op.what {
                 Writing::Command(invocation) => invocation.level,
                 Writing::Op(_) | Writing::Watch { .. } | Writing::FlushAll => COLLECTIONS_LEVEL,
-                Writing::Publish { .. } => crate::kv::LEVEL_9,
+                Writing::Publish { .. } => crate::LEVEL_9,
             }),
             TransactionStep::Read(op) => op.redis_level(),
             TransactionStep::Write(_) | TransactionStep::Timed(_) => 0,
@@ -284,7 +284,7 @@ impl<'a> TransactionStep<'a> {
         self
     }
 
-    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+    pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
             TransactionStep::Write(op) => {
                 put_u8(out, op.opcode() as u8);
@@ -301,7 +301,7 @@ impl<'a> TransactionStep<'a> {
         }
     }
 
-    pub(crate) fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
+    pub fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         const REFUSED: Malformed = Malformed("kind of a step");
         let first = reader.u8("kind of a step")?;
         if first == READ {
@@ -328,7 +328,7 @@ impl<'a> TransactionStep<'a> {
 
 impl ReadOp {
     /// Whether a transaction may contain this read.
-    pub(crate) fn may_be_step(&self) -> bool {
+    pub fn may_be_step(&self) -> bool {
         match self {
             ReadOp::Values(_)
             | ReadOp::Lengths(_)
@@ -378,7 +378,7 @@ impl StepBuffer {
 
     /// Adds what a script has to log for a step that it has executed: no reads, and no wish for the old
     /// value, which would only count towards the limit of the entry's answer.
-    pub(crate) fn push_writes_of(&mut self, step: TransactionStep<'_>) {
+    pub fn push_writes_of(&mut self, step: TransactionStep<'_>) {
         match step {
             TransactionStep::Timed(TimedOp::Transaction(transaction)) => {
                 let writes = transaction.steps.iter().filter(|it| !it.step().op.is_read());
@@ -395,22 +395,22 @@ impl StepBuffer {
     }
 
     /// The length of the encoding.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.bytes.len()
     }
 
     /// Makes space for an encoding of this length in all.
-    pub(crate) fn reserve_upto(&mut self, bytes: usize) {
+    pub fn reserve_upto(&mut self, bytes: usize) {
         self.bytes.reserve_exact(bytes.saturating_sub(self.bytes.len()));
     }
 
-    pub(crate) fn mark(&self) -> StepMark {
+    pub fn mark(&self) -> StepMark {
         let StepBuffer { count, ref bytes, names_lease, redis_level } = *self;
         StepMark { count, bytes: bytes.len(), names_lease, redis_level }
     }
 
     /// Removes the steps after the mark.
-    pub(crate) fn truncate(&mut self, mark: StepMark) {
+    pub fn truncate(&mut self, mark: StepMark) {
         self.bytes.truncate(mark.bytes);
         (self.count, self.names_lease) = (mark.count, mark.names_lease);
         self.redis_level = mark.redis_level;

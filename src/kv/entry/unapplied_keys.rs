@@ -1,10 +1,10 @@
 //! The names of the keys that unapplied entries may use. A script or a read that uses none of these
 //! names does not depend on those entries.
 
-use crate::kv::entry::op::{Op, Step};
-use crate::kv::redis::signature::Flag;
-use crate::kv::{Command, EntryKind, Envelope, QueuesChange, Request, UsedKey};
-use crate::raft::{Entry, Index, Payload};
+use crate::entry::op::{Op, Step};
+use crate::redis::signature::Flag;
+use crate::{Command, EntryKind, Envelope, QueuesChange, Request, UsedKey};
+use raftkv_raft::{Entry, Index, Payload};
 use std::collections::{BTreeMap, VecDeque};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -12,7 +12,7 @@ use xxhash_rust::xxh3::xxh3_64;
 const ENTRY_BYTES_MAX: usize = 256 * 1024;
 
 #[derive(Debug, Default)]
-pub(crate) struct UnappliedKeys {
+pub struct UnappliedKeys {
     /// The hash of each name in any database, with its newest entry.
     names: BTreeMap<u64, Index>,
     /// The same, the oldest entry first.
@@ -89,7 +89,7 @@ impl UnappliedKeys {
 
 impl QueuesChange {
     /// Whether the entry ends holds, or ends or claims deliveries, and returns nothing.
-    pub(crate) fn only_confirms(command: &[u8]) -> bool {
+    pub fn only_confirms(command: &[u8]) -> bool {
         match QueuesChange::decode(command) {
             Ok(QueuesChange::Settle { returned, .. }) => returned.is_empty(),
             Ok(QueuesChange::SettleDeliveries { returned, .. }) => returned.is_empty(),
@@ -101,7 +101,7 @@ impl QueuesChange {
 
 impl Request {
     /// Whether the reply to this read depends on nothing but named keys, of which all pass the test.
-    pub(crate) fn reads_only(&self, passes: &dyn Fn(&[u8]) -> bool) -> bool {
+    pub fn reads_only(&self, passes: &dyn Fn(&[u8]) -> bool) -> bool {
         let op = match self {
             Request::Get { key } => return passes(key),
             Request::Read(op) if !op.is_search() => op,

@@ -5,8 +5,8 @@
 use super::KeyValue;
 use super::request::{Compare, DeleteRequest, EtcdOp, PutRequest, RangeRequest, TxnRequest};
 use super::scan::{Cursor, Halt, ITEM_WORK, Slice, Source};
-use crate::kv::Store;
-use crate::kv::costs::units::BYTES_PER_WORK;
+use crate::Store;
+use crate::costs::units::BYTES_PER_WORK;
 
 /// The operations of the chosen branches form one list.
 #[derive(Debug, Clone, Copy)]

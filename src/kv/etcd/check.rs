@@ -77,7 +77,7 @@ pub fn touched(txn: &[u8], visit: &mut dyn FnMut(Touch<'_>)) {
 }
 
 /// Shows the key and the lease of every put with a lease, in all branches of a `TxnRequest`.
-pub(crate) fn leased_puts(txn: &[u8], visit: &mut dyn FnMut(&[u8], u64)) {
+pub fn leased_puts(txn: &[u8], visit: &mut dyn FnMut(&[u8], u64)) {
     // What cannot be read is refused for that.
     let _ = TxnRequest(txn).visit(TXN_OPS_MAX, &mut |part| {
         if let TxnPart::Op(EtcdOp::Put(put @ PutRequest { lease: 1.., .. })) = part {
@@ -87,7 +87,7 @@ pub(crate) fn leased_puts(txn: &[u8], visit: &mut dyn FnMut(&[u8], u64)) {
 }
 
 /// Whether a `TxnRequest` has no condition and at most one write, as those of Put, DeleteRange and Lock.
-pub(crate) fn is_single_write(txn: &[u8]) -> bool {
+pub fn is_single_write(txn: &[u8]) -> bool {
     let (mut compares, mut writes) = (0, 0);
     let read = TxnRequest(txn).visit(TXN_OPS_MAX, &mut |part| match part {
         TxnPart::Compare(_) => compares += 1,
@@ -99,7 +99,7 @@ pub(crate) fn is_single_write(txn: &[u8]) -> bool {
 
 /// What a request may do, in any of its branches. It decides how a node executes the request.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Profile {
+pub struct Profile {
     pub writes: bool,
     /// Its answer may have keys.
     pub lists_keys: bool,

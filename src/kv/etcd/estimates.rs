@@ -5,8 +5,8 @@
 use super::range::{ETCD_ANSWER_BYTES_MAX, PAIR_BYTES};
 use super::request::{Compare, EtcdOp, KeyRange, RangeRequest, TxnPart, TxnRequest};
 use super::{EtcdTxn, TXN_OPS_MAX};
-use crate::kv::costs::units::{BYTES_PER_WORK, OP_WORK};
-use crate::kv::{ENTRY_WORK_MAX, RANGE_WORK_MAX, Range, SHORT_ANSWER_BYTES_MAX, Store};
+use crate::costs::units::{BYTES_PER_WORK, OP_WORK};
+use crate::{ENTRY_WORK_MAX, RANGE_WORK_MAX, Range, SHORT_ANSWER_BYTES_MAX, Store};
 
 /// The length of an answer is estimated from this many keys.
 const SAMPLED_KEYS: usize = 128;
@@ -22,8 +22,8 @@ impl<'a> EtcdTxn<'a> {
     /// The lengths of the longest key that it may store and of the longest value in it, in bytes. Other
     /// keys are only compared with stored ones, and may be longer: see [`ReadOp::limited_key_bytes`].
     ///
-    /// [`ReadOp::limited_key_bytes`]: crate::kv::ReadOp::limited_key_bytes
-    pub(in crate::kv) fn longest(&self) -> (usize, usize) {
+    /// [`ReadOp::limited_key_bytes`]: crate::ReadOp::limited_key_bytes
+    pub(crate) fn longest(&self) -> (usize, usize) {
         let (mut key_bytes, mut value_bytes) = (0, 0);
         self.each_part(&mut |part| match part {
             TxnPart::Compare(compare) => value_bytes = value_bytes.max(compare.value.len()),
@@ -37,7 +37,7 @@ impl<'a> EtcdTxn<'a> {
     }
 
     /// The most work that it is on the present state, whatever its conditions say; see `work.rs`.
-    pub(in crate::kv) fn work(&self, store: &Store) -> u64 {
+    pub(crate) fn work(&self, store: &Store) -> u64 {
         let (mut ops, mut searched, mut deleted_bytes) = (1, 0, 0);
         self.each_part(&mut |part| {
             ops += 1;
@@ -66,7 +66,7 @@ impl<'a> EtcdTxn<'a> {
     }
 
     /// The most bytes that it adds to the present store, whatever its conditions say.
-    pub(in crate::kv) fn growth_bytes(&self, store: &Store) -> usize {
+    pub(crate) fn growth_bytes(&self, store: &Store) -> usize {
         let mut bytes = 0;
         self.each_part(&mut |part| {
             if let TxnPart::Op(EtcdOp::Put(put)) = part
@@ -114,7 +114,7 @@ impl<'a> EtcdTxn<'a> {
 
 impl Store {
     /// About the length of the answer to a `RangeRequest`, in bytes.
-    pub(in crate::kv) fn range_answer_bytes(&self, request: &[u8]) -> usize {
+    pub(crate) fn range_answer_bytes(&self, request: &[u8]) -> usize {
         RangeRequest::read(request).map_or(0, |range| self.answer_to_range(&range))
     }
 

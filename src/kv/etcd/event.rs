@@ -1,10 +1,10 @@
 //! Keys with their values and revisions, and what has happened to them (`kv.proto` of etcd).
 
 use super::range::PAIR_BYTES;
-use crate::kv::history::{Effect, KeptChange, KeptItem, KeptValue};
-use crate::kv::{ChangeId, Compacted, KeyRecord, KeyStat, LeaseId, Store};
-use crate::raft::Index;
-use crate::util::protobuf::{put_bytes, put_nested, put_number};
+use crate::history::{Effect, KeptChange, KeptItem, KeptValue};
+use crate::{ChangeId, Compacted, KeyRecord, KeyStat, LeaseId, Store};
+use raftkv_raft::Index;
+use raftkv_util::protobuf::{put_bytes, put_nested, put_number};
 
 /// A key at some revision.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -33,7 +33,7 @@ const DELETE: u64 = 1;
 
 impl<'a> KeyValue<'a> {
     #[inline]
-    pub(in crate::kv) fn of(
+    pub(crate) fn of(
         store: &'a Store,
         record: KeyRecord<'a>,
         counted_since: Option<Index>,
@@ -65,7 +65,7 @@ impl Event<'_> {
     }
 
     /// Like `bytes_max`, but with or without what it has replaced.
-    pub(crate) fn bytes_max_with(&self, with_before: bool) -> usize {
+    pub fn bytes_max_with(&self, with_before: bool) -> usize {
         let before = self.before.iter().filter(|_| with_before);
         let values = self.put.iter().chain(before).map(|pair| pair.value.len());
         2 * (PAIR_BYTES + self.key.len()) + values.sum::<usize>()
@@ -92,14 +92,14 @@ impl Event<'_> {
 impl Store {
     /// For a watch that begins now at this revision, the first one whose events may show what they have
     /// replaced; 0 if all may. As in etcd, that is not so for the compacted revision.
-    pub(crate) fn old_values_from(&self, start: Index) -> Index {
+    pub fn old_values_from(&self, start: Index) -> Index {
         if start == self.revisions().oldest { start + 1 } else { 0 }
     }
 
     /// The events from this one on, with their ids. It also has those that clients have given up, as
     /// long as they are there. Reading a rope takes a copy, so `wants` sees such an event without its
     /// values first. It says `None` if those stay empty, and otherwise whether the old value is needed.
-    pub(crate) fn events_at(
+    pub fn events_at(
         &self,
         from: ChangeId,
         wants: impl Fn(&Event<'_>) -> Option<bool>,
@@ -169,7 +169,7 @@ impl Store {
     }
 
     /// The key as it was before a change; `None` if it did not exist.
-    pub(in crate::kv) fn key_before<'a>(&'a self, change: &KeptChange<'a>) -> Option<KeyValue<'a>> {
+    pub(crate) fn key_before<'a>(&'a self, change: &KeptChange<'a>) -> Option<KeyValue<'a>> {
         let KeptItem { stat, value } = change.before?;
         let value = match (value, change.effect) {
             (KeptValue::Beginning, Effect::Set { value, .. }) => {

@@ -7,9 +7,9 @@ use super::request::{KeyRange, RangeRequest, SortTarget};
 use super::scan::{Cursor, Halt, ITEM_WORK, Passed, Slice, Source};
 use super::sorting::Sorter;
 use super::{EtcdError, KeyValue};
-use crate::kv::costs::units::BYTES_PER_WORK;
-use crate::kv::{Key, LeaseId, Store, Value};
-use crate::util::protobuf::{
+use crate::costs::units::BYTES_PER_WORK;
+use crate::{Key, LeaseId, Store, Value};
+use raftkv_util::protobuf::{
     message_bytes, number_bytes, put_bytes, put_message, put_message_head, put_number,
 };
 

@@ -27,21 +27,21 @@ mod tests;
 mod transaction;
 mod writing;
 
-pub(crate) use check::{Profile, is_single_write, leased_puts};
+pub use check::{Profile, is_single_write, leased_puts};
 pub use check::{Touch, TouchKind, check_range, check_txn, touched, touched_by_range};
 pub use event::{Event, KeyValue};
 pub use range::ETCD_ANSWER_BYTES_MAX;
-pub(crate) use reply::Reply;
+pub use reply::Reply;
 pub(super) use request::RangeRequest;
-pub(crate) use scan::{Halt, Slice};
+pub use scan::{Halt, Slice};
 pub use transaction::{EtcdTxn, NAMED_DELETES_MAX, TXN_OPS_MAX, TXN_PARTS_MAX};
 pub(super) use writing::{DELETED_TOGETHER, TxnWriter};
 
-use crate::kv::Store;
-use crate::kv::store::Revisions;
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader, put_blob, put_u8};
-use crate::util::protobuf::{put_message, put_number};
+use crate::Store;
+use crate::store::Revisions;
+use raftkv_raft::Index;
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_u8};
+use raftkv_util::protobuf::{put_message, put_number};
 
 /// etcd's `RangeResponse`, `TxnResponse` or `CompactionResponse`, encoded as Protocol Buffers. It begins
 /// with its header (field 1), in which only the revision is set.

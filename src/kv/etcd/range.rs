@@ -2,9 +2,9 @@
 
 use super::request::{RangeRequest, SortTarget};
 use super::{EtcdError, EtcdResult, KeyValue, put_header};
-use crate::kv::{Budget, KeyRecord, Range, Store};
-use crate::raft::Index;
-use crate::util::protobuf::{put_nested, put_number};
+use crate::{Budget, KeyRecord, Range, Store};
+use raftkv_raft::Index;
+use raftkv_util::protobuf::{put_nested, put_number};
 
 /// The longest answer to a range or a transaction, in bytes.
 pub const ETCD_ANSWER_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -25,7 +25,7 @@ enum KeyThen<'a> {
 }
 
 impl Store {
-    pub(in crate::kv) fn etcd_range(&self, request: &[u8], budget: &mut Budget) -> EtcdResult {
+    pub(crate) fn etcd_range(&self, request: &[u8], budget: &mut Budget) -> EtcdResult {
         let range = RangeRequest::read(request)?;
         let mut answer = Vec::with_capacity(ANSWER_BYTES_EXPECTED);
         self.put_range(&range, budget, &mut answer)?;

@@ -8,9 +8,9 @@ use super::listing::{Form, Listing};
 use super::request::{KeyRange, RangeRequest, TxnRequest};
 use super::scan::{Halt, Slice, Source};
 use super::{EtcdError, put_header};
-use crate::kv::{LeaseId, Store};
-use crate::raft::Index;
-use crate::util::protobuf::{message_bytes, number_bytes, put_message_head, put_number};
+use crate::{LeaseId, Store};
+use raftkv_raft::Index;
+use raftkv_util::protobuf::{message_bytes, number_bytes, put_message_head, put_number};
 use std::collections::VecDeque;
 use std::ops::Bound;
 use std::rc::Rc;
@@ -47,7 +47,7 @@ type Choosing = (Rc<[u8]>, Branches, Source);
 
 /// A response without its own header, which has [`Reply::revision`].
 #[derive(Default)]
-pub(crate) struct Reply {
+pub struct Reply {
     pub revision: Index,
     parts: VecDeque<Part>,
     /// How many transactions have begun and not ended.
@@ -58,7 +58,7 @@ pub(crate) struct Reply {
 
 impl Reply {
     /// Begins to answer a `RangeRequest`.
-    pub(in crate::kv) fn to_range(store: &mut Store, request: &[u8]) -> Result<Self, EtcdError> {
+    pub(crate) fn to_range(store: &mut Store, request: &[u8]) -> Result<Self, EtcdError> {
         let range = RangeRequest::read(request)?;
         let mut reply = Reply::at_present(store)?;
         let source = match reply.past_source(store, &range)? {
@@ -70,7 +70,7 @@ impl Reply {
     }
 
     /// Begins to answer a `TxnRequest` that has no writes.
-    pub(in crate::kv) fn to_txn(store: &mut Store, request: &[u8]) -> Result<Self, EtcdError> {
+    pub(crate) fn to_txn(store: &mut Store, request: &[u8]) -> Result<Self, EtcdError> {
         let reply = Reply::at_present(store)?;
         let source = Source::View(store.open_view((Bound::Unbounded, Bound::Unbounded)));
         Ok(Reply {
@@ -80,7 +80,7 @@ impl Reply {
     }
 
     /// Begins to list the keys of a lease.
-    pub(in crate::kv) fn to_lease(store: &mut Store, id: LeaseId) -> Result<Self, EtcdError> {
+    pub(crate) fn to_lease(store: &mut Store, id: LeaseId) -> Result<Self, EtcdError> {
         let mut reply = Reply::at_present(store)?;
         let Some((first, last)) = store.leased(id).and_then(|keys| keys.first().zip(keys.last()))
         else {

@@ -5,8 +5,8 @@
 //! [`TxnRequest::check_form`].
 
 use super::{EtcdError, KeyValue, TXN_OPS_MAX, TXN_PARTS_MAX};
-use crate::util::codec::Malformed;
-use crate::util::protobuf::{FieldValue, Fields};
+use raftkv_util::codec::Malformed;
+use raftkv_util::protobuf::{FieldValue, Fields};
 use std::ops::Bound;
 
 /// One key, or all keys from one on and before another.

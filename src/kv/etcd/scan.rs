@@ -2,11 +2,11 @@
 
 use super::request::KeyBounds;
 use super::{EtcdError, KeyValue};
-use crate::kv::history::Hold;
-use crate::kv::store::View;
-use crate::kv::{Key, KeyRecord, Store};
-use crate::raft::Index;
-use crate::util::codec::Malformed;
+use crate::history::Hold;
+use crate::store::View;
+use crate::{Key, KeyRecord, Store};
+use raftkv_raft::Index;
+use raftkv_util::codec::Malformed;
 use std::ops::Bound;
 use std::rc::Rc;
 
@@ -24,7 +24,7 @@ const CHANGED_WORK: u64 = 64;
 /// The share of a turn that a request gets. Work is charged after it is done, so each slice makes
 /// progress, however small it is.
 #[derive(Debug)]
-pub(crate) struct Slice {
+pub struct Slice {
     spent: u64,
     work_max: u64,
     /// The memory that is free for the batches of sorted reads.
@@ -58,7 +58,7 @@ impl Slice {
 
 /// Why work has stopped before its end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Halt {
+pub enum Halt {
     /// The slice is used up. The same call continues in the next one.
     Paused,
     /// The store can no longer show the state that was being read.

@@ -6,8 +6,8 @@
 use super::KeyValue;
 use super::request::SortTarget;
 use super::scan::{Cursor, Halt, Passed, Slice};
-use crate::kv::costs::units::BYTES_PER_WORK;
-use crate::kv::{Key, Value};
+use crate::costs::units::BYTES_PER_WORK;
+use crate::{Key, Value};
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::ops::Bound;

@@ -1,9 +1,9 @@
 //! Replies that are produced in slices under a writer, against answers that are read in one go.
 
 use super::{Halt, Reply, Slice};
-use crate::kv::{Budget, FreeBudget, Stay, Store};
-use crate::util::protobuf::{FieldValue, Fields, put_bytes, put_number};
+use crate::{Budget, FreeBudget, Stay, Store};
 use fastrand::Rng;
+use raftkv_util::protobuf::{FieldValue, Fields, put_bytes, put_number};
 
 /// A store, and somebody who keeps changing it.
 struct Changing {

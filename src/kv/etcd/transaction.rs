@@ -9,11 +9,11 @@ use super::request::{
     Compare, DeleteRequest, EtcdOp, KeyRange, PutRequest, RangeRequest, TxnPart, TxnRequest,
 };
 use super::{EtcdError, EtcdResult, HEADER_BYTES_MAX, KeyValue, put_header};
-use crate::kv::costs::units::OP_WORK;
-use crate::kv::{Budget, Command, Key, Range, Refusal, Stay, Store};
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader, put_u32};
-use crate::util::protobuf::{FieldValue, Fields, put_message, put_nested, put_number, put_varint};
+use crate::costs::units::OP_WORK;
+use crate::{Budget, Command, Key, Range, Refusal, Stay, Store};
+use raftkv_raft::Index;
+use raftkv_util::codec::{Malformed, Reader, put_u32};
+use raftkv_util::protobuf::{FieldValue, Fields, put_message, put_nested, put_number, put_varint};
 use std::cmp::Ordering;
 use std::fmt;
 
@@ -46,7 +46,7 @@ const OLDEST_READABLE: u64 = 1022;
 impl<'a> EtcdTxn<'a> {
     /// The [`EtcdTxn::answer_bytes_max`] of a transaction that is applied over as many turns as it
     /// needs.
-    pub(in crate::kv) const UNLIMITED: u32 = u32::MAX;
+    pub(crate) const UNLIMITED: u32 = u32::MAX;
 
     /// The command for a `TxnRequest` of any cost, which needs feature level 6. By a tag other than 0,
     /// the node of its client recognises it in the log.
@@ -63,7 +63,7 @@ impl<'a> EtcdTxn<'a> {
 
     /// A `TxnRequest` whose ranges may read the old revisions that this store remembers. Nodes remember
     /// different ones, so the entry has to say which of them count as compacted.
-    pub(crate) fn with_oldest_readable(request: &[u8], store: &Store) -> Vec<u8> {
+    pub fn with_oldest_readable(request: &[u8], store: &Store) -> Vec<u8> {
         let mut whole = Vec::with_capacity(request.len() + 12);
         put_number(
             &mut whole,
@@ -85,7 +85,7 @@ impl<'a> EtcdTxn<'a> {
     /// Whether it compares the key of a collection, and may put that key. Its conditions do not see the
     /// collection, so "create if absent" would destroy it. Level 13 refuses such a transaction,
     /// whichever branch it would take: after a failed condition, clients would try again for ever.
-    pub(in crate::kv) fn puts_compared_collection(&self, store: &Store) -> bool {
+    pub(crate) fn puts_compared_collection(&self, store: &Store) -> bool {
         if store.collections().is_empty() {
             return false;
         }
@@ -104,19 +104,19 @@ impl<'a> EtcdTxn<'a> {
         self.answer_bytes_max == Self::UNLIMITED
     }
 
-    pub(in crate::kv) fn tag(&self) -> u64 {
+    pub(crate) fn tag(&self) -> u64 {
         match Fields::new(self.request).next() {
             Some(Ok((TAG, FieldValue::Number(tag)))) => tag,
             _ => 0,
         }
     }
 
-    pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_u32(out, self.answer_bytes_max);
         out.extend_from_slice(self.request);
     }
 
-    pub(in crate::kv) fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
+    pub(crate) fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         let answer_bytes_max = reader.u32("longest answer")?;
         let request = reader.take(reader.rest().len(), "transaction")?;
         TxnRequest(request).check_form()?;
@@ -141,7 +141,7 @@ struct Run {
 }
 
 impl Store {
-    pub(in crate::kv) fn etcd_txn(&mut self, txn: EtcdTxn<'_>, at: Index) -> EtcdResult {
+    pub(crate) fn etcd_txn(&mut self, txn: EtcdTxn<'_>, at: Index) -> EtcdResult {
         if !self.counts_versions() {
             return Err(EtcdError::NoVersions);
         }

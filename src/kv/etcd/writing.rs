@@ -10,17 +10,17 @@ use super::reply::{RESPONSE_DELETE, RESPONSE_PUT, RESPONSE_RANGE, Reply};
 use super::request::{DeleteRequest, KeyRange, PutRequest, RangeRequest, TxnRequest};
 use super::scan::{Halt, Slice, Source};
 use super::{EtcdError, EtcdTxn};
-use crate::kv::costs::units::{BYTES_PER_WORK, OP_WORK};
-use crate::kv::{Key, Stay, Store};
-use crate::raft::Index;
+use crate::costs::units::{BYTES_PER_WORK, OP_WORK};
+use crate::{Key, Stay, Store};
+use raftkv_raft::Index;
 use std::ops::Bound;
 
 /// Keys that are looked up together, before they are deleted one by one.
-pub(in crate::kv) const DELETED_TOGETHER: usize = 64;
+pub(crate) const DELETED_TOGETHER: usize = 64;
 
 /// A transaction that is being applied.
 #[derive(Default)]
-pub(in crate::kv) struct TxnWriter {
+pub(crate) struct TxnWriter {
     branches: Branches,
     /// The revision before the transaction, once that has passed its checks.
     checked_at: Option<Index>,
@@ -136,7 +136,7 @@ impl TxnWriter {
 
 impl Store {
     /// Deletes these keys until the slice is used up, and adds their number to `deleted`.
-    pub(in crate::kv) fn delete_some(
+    pub(crate) fn delete_some(
         &mut self,
         keys: &[Key],
         have_expired: bool,

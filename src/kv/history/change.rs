@@ -1,7 +1,7 @@
 //! Changes as streams show them.
 
-use crate::kv::Key;
-use crate::util::codec::{Malformed, Reader, put_blob, put_u8};
+use crate::Key;
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_u8};
 use std::rc::Rc;
 
 /// Memory of a change besides its key and value, in bytes.

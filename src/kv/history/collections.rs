@@ -4,15 +4,15 @@
 //! strings: etcd's readers never pass over it, a busy queue does not shorten their history, and no
 //! snapshot has it.
 
-use crate::kv::Key;
-use crate::raft::Index;
+use crate::Key;
+use raftkv_raft::Index;
 use std::collections::VecDeque;
 
 /// The most memory of these changes, unless the short history has less.
 const COLLECTION_CHANGES_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CollectionEffect {
+pub enum CollectionEffect {
     Changed,
     Deleted,
     /// All keys were removed, and none of them was a string.
@@ -20,7 +20,7 @@ pub(crate) enum CollectionEffect {
 }
 
 #[derive(Debug)]
-pub(crate) struct CollectionChange {
+pub struct CollectionChange {
     pub index: Index,
     /// How many changes of strings come before it in its entry.
     pub after: u32,

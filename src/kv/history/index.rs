@@ -2,7 +2,7 @@
 //! it returns, however long the history is.
 
 use super::page::Address;
-use crate::kv::Key;
+use crate::Key;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 

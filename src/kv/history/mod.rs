@@ -23,18 +23,18 @@ mod saved;
 mod tests;
 
 pub use change::{Change, ChangeRef};
-pub(crate) use collections::{CollectionChange, CollectionEffect};
-pub(crate) use page::ChangeId;
+pub use collections::{CollectionChange, CollectionEffect};
+pub use page::ChangeId;
 pub(super) use page::{KeptAt, SharedAt};
 pub(super) use record::{Effect, KeptChange, KeptItem, KeptValue};
-pub(crate) use retention::Hold;
+pub use retention::Hold;
 pub use retention::{HISTORY_BYTES_MAX, HistoryLimits};
 pub use ring::History;
 pub(super) use saved::{HistoryLoader, HistorySaver};
 
 use super::Store;
-use crate::raft::Index;
 use page::Address;
+use raftkv_raft::Index;
 
 /// The changes of one index, at least one.
 #[derive(Clone)]
@@ -94,7 +94,7 @@ impl<'a> EntryChanges<'a> {
 
     /// The changes with their numbers in the entry, from that number on. A change whose key is not
     /// wanted may lack its value.
-    pub(crate) fn numbered_from<F: Fn(&[u8]) -> bool>(
+    pub fn numbered_from<F: Fn(&[u8]) -> bool>(
         &self,
         from: u32,
         is_wanted: F,
@@ -103,7 +103,7 @@ impl<'a> EntryChanges<'a> {
     }
 
     /// Like `numbered_from`, each with the length of the value that it lacks.
-    pub(crate) fn with_lengths<F: Fn(&[u8]) -> bool>(
+    pub fn with_lengths<F: Fn(&[u8]) -> bool>(
         &self,
         from: u32,
         is_wanted: F,

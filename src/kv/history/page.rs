@@ -1,13 +1,13 @@
 //! A page of the history: encoded changes in log order, and the values that they share.
 
 use super::record::KeptChange;
-use crate::kv::Value;
-use crate::raft::Index;
-use crate::util::codec::Reader;
+use crate::Value;
+use raftkv_raft::Index;
+use raftkv_util::codec::Reader;
 
 /// Names a change, alike on every node: its entry, and how many changes of that entry precede it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ChangeId {
+pub struct ChangeId {
     pub index: Index,
     pub nth: u32,
 }
@@ -33,13 +33,13 @@ pub(super) struct Address {
 
 /// Where a page holds a value that it shares.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::kv) struct SharedAt {
+pub(crate) struct SharedAt {
     pub(super) page: i64,
     pub(super) slot: usize,
 }
 
 /// A change with its place in the log and in memory.
-pub(in crate::kv) struct KeptAt<'a> {
+pub(crate) struct KeptAt<'a> {
     pub index: Index,
     pub nth: u32,
     pub change: KeptChange<'a>,

@@ -5,9 +5,9 @@
 
 use super::page::{Address, ChangeId};
 use super::{Compacted, Hold};
-use crate::kv::etcd::KeyValue;
-use crate::kv::{EtcdError, Store};
-use crate::raft::Index;
+use crate::etcd::KeyValue;
+use crate::{EtcdError, Store};
+use raftkv_raft::Index;
 use std::collections::BTreeMap;
 use std::ops::{Bound, RangeBounds};
 
@@ -25,7 +25,7 @@ type Sorted<'a, T> = Box<dyn Iterator<Item = (&'a [u8], T)> + 'a>;
 
 impl Store {
     /// Whether a read at this revision may begin.
-    pub(crate) fn check_revision(&self, revision: Index) -> Result<(), EtcdError> {
+    pub fn check_revision(&self, revision: Index) -> Result<(), EtcdError> {
         if revision > self.revision() {
             return Err(EtcdError::FutureRevision);
         }
@@ -35,13 +35,13 @@ impl Store {
     }
 
     /// Protects the changes after `revision`, and so the keys as they were then.
-    pub(crate) fn hold(&self, revision: Index) -> Hold {
+    pub fn hold(&self, revision: Index) -> Hold {
         self.history().hold(revision + 1)
     }
 
     /// No key within `bounds` has changed from `from` on before the result. `None`: the index cannot
     /// tell that quickly.
-    pub(crate) fn next_change(&self, from: Index, bounds: KeyBounds<'_>) -> Option<Index> {
+    pub fn next_change(&self, from: Index, bounds: KeyBounds<'_>) -> Option<Index> {
         let history = self.history();
         let mut next = self.revision() + 1;
         let Some(from) = history.since(from).next().map(|kept| kept.address) else {
@@ -61,7 +61,7 @@ impl Store {
 
     /// The work that [`Store::keys_at`] spends on changes that the index lacks. `None`: they are too
     /// many for a turn, so the reader has to wait. The index grows at the end of each turn.
-    pub(crate) fn search_work(&self, revision: Index) -> Option<u64> {
+    pub fn search_work(&self, revision: Index) -> Option<u64> {
         let history = self.history();
         let Some(first) = history.since(revision + 1).next() else { return Some(0) };
         let unindexed =
@@ -76,7 +76,7 @@ impl Store {
 
     /// The keys at `revision`, in order. A key that exists only before or after it comes without a
     /// value, so that each step of the iterator is short.
-    pub(crate) fn keys_at<'a>(
+    pub fn keys_at<'a>(
         &'a self,
         revision: Index,
         bounds: KeyBounds<'_>,

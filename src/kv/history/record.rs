@@ -1,8 +1,8 @@
 //! The form of a change in the history: the new state of a key, and the one that it replaced.
 
-use crate::kv::{BUFFER_BYTES_MIN, KeyRecord, KeyStat, Stay, Value};
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader, put_u8, put_u32, put_u64};
+use crate::{BUFFER_BYTES_MIN, KeyRecord, KeyStat, Stay, Value};
+use raftkv_raft::Index;
+use raftkv_util::codec::{Malformed, Reader, put_u8, put_u32, put_u64};
 
 /// The short history shares a value of at least this many bytes with the store. It copies a shorter one,
 /// which lies in its record.
@@ -18,7 +18,7 @@ const RECORD_BYTES: usize = 112;
 
 /// A change with what it replaced.
 #[derive(Clone, Copy)]
-pub(in crate::kv) struct KeptChange<'a> {
+pub(crate) struct KeptChange<'a> {
     pub key: &'a [u8],
     /// `None`: the key is new, or the change is of all keys.
     pub before: Option<KeptItem<'a>>,
@@ -26,7 +26,7 @@ pub(in crate::kv) struct KeptChange<'a> {
 }
 
 #[derive(Clone, Copy)]
-pub(in crate::kv) enum Effect<'a> {
+pub(crate) enum Effect<'a> {
     Set {
         stay: Stay,
         value: KeptValue<'a>,
@@ -42,13 +42,13 @@ pub(in crate::kv) enum Effect<'a> {
 
 /// A key as it was before a change.
 #[derive(Clone, Copy)]
-pub(in crate::kv) struct KeptItem<'a> {
+pub(crate) struct KeptItem<'a> {
     pub stat: KeyStat,
     pub value: KeptValue<'a>,
 }
 
 #[derive(Clone, Copy)]
-pub(in crate::kv) enum KeptValue<'a> {
+pub(crate) enum KeptValue<'a> {
     Copied(&'a [u8]),
     /// The first `length` bytes of a value.
     Shared {

@@ -9,7 +9,7 @@
 //!
 //! A reader that is at work protects what it still needs with a [`Hold`].
 
-use crate::raft::Index;
+use raftkv_raft::Index;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -60,7 +60,7 @@ type Holds = Rc<RefCell<BTreeMap<Index, usize>>>;
 /// exceed the limit of the history by the largest amount that was recorded at once, so that a large
 /// delete does not cut off the readers that keep up.
 #[derive(Debug)]
-pub(crate) struct Hold {
+pub struct Hold {
     holds: Holds,
     from: Index,
 }

@@ -7,9 +7,9 @@ use super::index::KeyIndex;
 use super::page::{Address, ChangeId, HistoryPage, KeptAt, SharedAt};
 use super::record::{Effect, KeptChange, LONG_SHARED_BYTES_MIN, SHARED_BYTES_MIN};
 use super::retention::{BYTES_PER_ETCD_WRITE, HISTORY_BYTES_MAX, HistoryLimits, Hold, Retention};
-use crate::kv::Value;
-use crate::kv::store::evacuation::Evacuation;
-use crate::raft::Index;
+use crate::Value;
+use crate::store::evacuation::Evacuation;
+use raftkv_raft::Index;
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::fmt;
@@ -43,7 +43,7 @@ pub struct History {
     /// No keys were removed without their names from this index on.
     named_since: Index,
     /// The changes of this index have come in a snapshot, without the values that they replaced.
-    pub(in crate::kv) without_old_values: Option<Index>,
+    pub(crate) without_old_values: Option<Index>,
     /// The next change of the entry that is being applied. Index 0: none, and nothing is recorded.
     current: ChangeId,
     /// That entry goes on in a later turn.
@@ -115,12 +115,12 @@ impl History {
     }
 
     /// The first index that is complete, with the changes of collections.
-    pub(crate) fn first_with_collections(&self) -> Index {
+    pub fn first_with_collections(&self) -> Index {
         self.first.max(self.collections.first)
     }
 
     /// The changes of collections in the finished entries from this index on.
-    pub(crate) fn collection_changes(
+    pub fn collection_changes(
         &self,
         from: Index,
     ) -> impl Iterator<Item = &CollectionChange> + Clone {
@@ -129,7 +129,7 @@ impl History {
     }
 
     /// The same for those who must know each key that was removed.
-    pub(in crate::kv) fn first_named(&self) -> Index {
+    pub(crate) fn first_named(&self) -> Index {
         self.first.max(self.named_since)
     }
 
@@ -139,26 +139,26 @@ impl History {
     }
 
     /// Whether etcd's API is in use.
-    pub(crate) fn is_long(&self) -> bool {
+    pub fn is_long(&self) -> bool {
         self.retention.etcd_write.is_some()
     }
 
-    pub(crate) fn limits(&self) -> HistoryLimits {
+    pub fn limits(&self) -> HistoryLimits {
         self.retention.limits
     }
 
     /// The newest index with changes, as far as they are there.
-    pub(in crate::kv) fn newest(&self) -> Index {
+    pub(crate) fn newest(&self) -> Index {
         self.pages.back().map_or(0, |page| page.last)
     }
 
     /// The entry that is partly applied. Nobody may see its changes yet.
-    pub(in crate::kv) fn unfinished(&self) -> Option<Index> {
+    pub(crate) fn unfinished(&self) -> Option<Index> {
         self.is_unfinished.then_some(self.current.index)
     }
 
     /// Protects the changes of this index and later ones.
-    pub(in crate::kv) fn hold(&self, from: Index) -> Hold {
+    pub(crate) fn hold(&self, from: Index) -> Hold {
         self.retention.hold(from)
     }
 
@@ -193,7 +193,7 @@ impl History {
     }
 
     /// This change and later ones that are there.
-    pub(in crate::kv) fn changes_at(&self, from: ChangeId) -> impl Iterator<Item = KeptAt<'_>> {
+    pub(crate) fn changes_at(&self, from: ChangeId) -> impl Iterator<Item = KeptAt<'_>> {
         let at = self.pages.partition_point(|page| page.first <= from).saturating_sub(1);
         let at = at + usize::from(self.pages.get(at).is_some_and(|page| page.last < from.index));
         let first = self.pages.get(at).map_or(from, |page| page.first);
@@ -202,7 +202,7 @@ impl History {
     }
 
     /// The changes of this index and later ones that are there.
-    pub(in crate::kv) fn since(&self, from: Index) -> impl Iterator<Item = KeptAt<'_>> {
+    pub(crate) fn since(&self, from: Index) -> impl Iterator<Item = KeptAt<'_>> {
         self.changes_at(ChangeId::first_of(from))
     }
 }
@@ -211,13 +211,13 @@ impl History {
 
 impl History {
     /// Begins anew. No key has changed since the entry at `newest`.
-    pub(in crate::kv) fn start_after(&mut self, newest: Index) {
+    pub(crate) fn start_after(&mut self, newest: Index) {
         let old = std::mem::replace(self, History { first: newest + 1, ..History::default() });
         self.succeed(old);
     }
 
     /// This history has replaced `old`, and takes over its limits and its readers.
-    pub(in crate::kv) fn succeed(&mut self, mut old: History) {
+    pub(crate) fn succeed(&mut self, mut old: History) {
         self.retention.inherit(&old.retention);
         // A watch may have sent a part of those events with their old values. The rest would not fit.
         let was_reached = |index: &Index| old.newest() >= *index || old.first > *index;
@@ -232,7 +232,7 @@ impl History {
     }
 
     /// The next changes belong to the entry at `index`.
-    pub(in crate::kv) fn begin(&mut self, index: Index) {
+    pub(crate) fn begin(&mut self, index: Index) {
         self.current = ChangeId::first_of(index);
         let last = self.pages.back();
         self.mark = Mark {
@@ -246,30 +246,30 @@ impl History {
     }
 
     /// The current entry has come through etcd's API.
-    pub(in crate::kv) fn note_etcd_write(&mut self) {
+    pub(crate) fn note_etcd_write(&mut self) {
         self.retention.etcd_write = Some(self.current.index);
         self.raise_limit(BYTES_PER_ETCD_WRITE);
     }
 
     /// Lets the long history take so much more, up to its configured limit.
-    pub(in crate::kv) fn raise_limit(&mut self, bytes: usize) {
+    pub(crate) fn raise_limit(&mut self, bytes: usize) {
         self.retention.earned_bytes = self.retention.earned_bytes.saturating_add(bytes);
         self.ceiling = self.ceiling.max(self.retention.bytes_max());
     }
 
     #[inline]
-    pub(in crate::kv) fn may_raise_limit(&self) -> bool {
+    pub(crate) fn may_raise_limit(&self) -> bool {
         self.is_long() && self.retention.earned_bytes < self.retention.limits.long
     }
 
     /// Whether the current entry goes on in a later turn. Until it is finished, all its changes are
     /// kept, and streams do not see them.
-    pub(in crate::kv) fn set_unfinished(&mut self, is_unfinished: bool) {
+    pub(crate) fn set_unfinished(&mut self, is_unfinished: bool) {
         self.is_unfinished = is_unfinished;
     }
 
     /// The store and the history share a value of at least this many bytes.
-    pub(in crate::kv) fn shared_bytes_min(&self) -> usize {
+    pub(crate) fn shared_bytes_min(&self) -> usize {
         if self.is_long() { LONG_SHARED_BYTES_MIN } else { SHARED_BYTES_MIN }
     }
 
@@ -279,7 +279,7 @@ impl History {
         self.current.index != 0 && self.first <= self.current.index
     }
 
-    pub(in crate::kv) fn record(&mut self, change: KeptChange<'_>) {
+    pub(crate) fn record(&mut self, change: KeptChange<'_>) {
         if !self.is_recording() {
             return;
         }
@@ -316,7 +316,7 @@ impl History {
     }
 
     /// The place of the long value that the newest change has set, if that change is kept.
-    pub(in crate::kv) fn newest_shared(&mut self) -> Option<SharedAt> {
+    pub(crate) fn newest_shared(&mut self) -> Option<SharedAt> {
         let slot =
             self.pages.back().filter(|_| self.is_recording())?.shared.len().checked_sub(1)?;
         self.replaceable = Some(SharedAt { page: self.end().page, slot });
@@ -324,14 +324,14 @@ impl History {
     }
 
     /// Puts another value of the same length there, unless the page is forgotten.
-    pub(in crate::kv) fn replace_shared(&mut self, at: SharedAt, value: &Value) {
+    pub(crate) fn replace_shared(&mut self, at: SharedAt, value: &Value) {
         let page = usize::try_from(at.page - self.oldest_page).ok();
         if let Some(page) = page.and_then(|page| self.pages.get_mut(page)) {
             page.shared[at.slot] = value.clone();
         }
     }
 
-    pub(in crate::kv) fn record_collection(&mut self, effect: CollectionEffect, key: &[u8]) {
+    pub(crate) fn record_collection(&mut self, effect: CollectionEffect, key: &[u8]) {
         if self.is_recording() {
             let ChangeId { index, nth: after } = self.current;
             let change = CollectionChange { index, after, effect, key: key.into() };
@@ -340,7 +340,7 @@ impl History {
     }
 
     /// Collections may have changed up to this index, and nobody remembers which.
-    pub(in crate::kv) fn lack_collections_upto(&mut self, index: Index) {
+    pub(crate) fn lack_collections_upto(&mut self, index: Index) {
         self.collections.first = index + 1;
     }
 
@@ -359,7 +359,7 @@ impl History {
     }
 
     /// Counts blocks of ropes that leave the store, and that the changes so far may keep alive.
-    pub(in crate::kv) fn count_retained(&mut self, bytes: usize) {
+    pub(crate) fn count_retained(&mut self, bytes: usize) {
         if let Some(page) = self.pages.back_mut() {
             page.shared_bytes += bytes;
             self.bytes += bytes;
@@ -369,7 +369,7 @@ impl History {
     }
 
     /// The next change is a flush of ropes with so many bytes.
-    pub(in crate::kv) fn flush_ropes(&mut self, bytes: usize) {
+    pub(crate) fn flush_ropes(&mut self, bytes: usize) {
         if bytes > 0 {
             self.flushed_ropes[0] = (self.end().page, self.flushed_ropes[0].1 + bytes);
             self.page_value_bytes += PAGE_VALUE_BYTES + 1;
@@ -389,7 +389,7 @@ impl History {
 
     /// An append has made the rope `new` of `old`. A change names only the first bytes of its value, so
     /// those in the last page can do with the new version. A run of appends then keeps no old one.
-    pub(in crate::kv) fn lengthen(&mut self, old: &Value, new: &Value) {
+    pub(crate) fn lengthen(&mut self, old: &Value, new: &Value) {
         let first =
             self.replaceable.filter(|at| at.page == self.end().page).map_or(0, |at| at.slot + 1);
         let mut shared =
@@ -433,7 +433,7 @@ impl History {
     }
 
     /// The current entry is undone. Forgets its changes, and does not record those that undo it.
-    pub(in crate::kv) fn take_back(&mut self) {
+    pub(crate) fn take_back(&mut self) {
         self.collections.take_back(self.current.index);
         while self.take_back_page().is_some() {}
         self.unindex_last_page();
@@ -452,7 +452,7 @@ impl History {
 
     /// A part of [`History::take_back`]: drops the last page if the current entry has begun it. Returns
     /// how many changes it had.
-    pub(in crate::kv) fn take_back_page(&mut self) -> Option<usize> {
+    pub(crate) fn take_back_page(&mut self) -> Option<usize> {
         let number = Some(self.end().page).filter(|last| *last > self.mark.address.page)?;
         self.unindex_last_page();
         let page = self.pages.pop_back()?;
@@ -494,7 +494,7 @@ impl History {
 // Forgetting.
 
 impl History {
-    pub(in crate::kv) fn limit(&mut self, limits: HistoryLimits) {
+    pub(crate) fn limit(&mut self, limits: HistoryLimits) {
         self.retention.limits = limits;
         self.ceiling = self.retention.bytes_max();
         self.forget_oldest();
@@ -512,7 +512,7 @@ impl History {
     }
 
     /// Frees memory for what was just recorded.
-    pub(in crate::kv) fn forget_oldest(&mut self) {
+    pub(crate) fn forget_oldest(&mut self) {
         if self.bytes() <= self.ceiling {
             return;
         }
@@ -529,19 +529,19 @@ impl History {
     }
 
     /// Forgets the changes of this index and earlier ones, as soon as no reader holds them.
-    pub(in crate::kv) fn forget_upto(&mut self, index: Index) {
+    pub(crate) fn forget_upto(&mut self, index: Index) {
         self.retention.expired = self.retention.expired.max(index);
         self.forget_some(0);
     }
 
     /// The changes of this index and earlier ones stay only as far as the short history has space.
-    pub(in crate::kv) fn shorten_upto(&mut self, index: Index) {
+    pub(crate) fn shorten_upto(&mut self, index: Index) {
         self.retention.aged = index;
     }
 
     /// Ends a turn. Clients have given up the revisions before `compacted`, and the store has
     /// `data_bytes`.
-    pub(in crate::kv) fn maintain(&mut self, compacted: Index, data_bytes: usize) {
+    pub(crate) fn maintain(&mut self, compacted: Index, data_bytes: usize) {
         self.retention.data_bytes = data_bytes;
         self.count_flushed_ropes();
         if !self.is_unfinished && self.retention.burst_bytes > 0 {
@@ -567,11 +567,7 @@ impl History {
 
     /// A few old values would keep many sparse pages of the heap. Goes on from the page with the number
     /// `next`, and returns whether it has passed all.
-    pub(in crate::kv) fn evacuate(
-        &mut self,
-        next: &mut Option<i64>,
-        evacuation: &mut Evacuation,
-    ) -> bool {
+    pub(crate) fn evacuate(&mut self, next: &mut Option<i64>, evacuation: &mut Evacuation) -> bool {
         let first = next.take().map_or(self.oldest_page, |next| next.max(self.oldest_page));
         for (number, page) in
             (first..).zip(self.pages.iter_mut().skip((first - self.oldest_page) as usize))

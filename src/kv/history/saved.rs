@@ -23,10 +23,10 @@ use super::History;
 use super::page::{Address, ChangeId, HistoryPage, KeptAt};
 use super::record::{Effect, KeptChange, KeptItem, KeptValue, LONG_SHARED_BYTES_MIN};
 use super::retention::HistoryLimits;
-use crate::kv::rules::HISTORY_WITHOUT_VALUES;
-use crate::kv::{FeatureLevel, KeyStat, Stay, Store, Value};
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader, put_blob, put_sized, put_u8, put_u32, put_u64};
+use crate::rules::HISTORY_WITHOUT_VALUES;
+use crate::{FeatureLevel, KeyStat, Stay, Store, Value};
+use raftkv_raft::Index;
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_sized, put_u8, put_u32, put_u64};
 use std::collections::BTreeMap;
 
 const VERSION: u8 = 1;
@@ -47,7 +47,7 @@ const SAVED_BLOCK_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 /// Writes the history as it was when a snapshot began.
 #[derive(Debug)]
-pub(in crate::kv) struct HistorySaver {
+pub(crate) struct HistorySaver {
     /// Until the section has begun.
     etcd_write: Option<Index>,
     /// The changes from `first` to `newest` are saved.
@@ -181,7 +181,7 @@ fn put_change(store: &Store, kept: &KeptAt<'_>, is_compacted: bool, out: &mut Ve
 
 /// Reads the section. By default it only checks the framing, and keeps nothing.
 #[derive(Debug, Default)]
-pub(in crate::kv) struct HistoryLoader {
+pub(crate) struct HistoryLoader {
     limits: Option<HistoryLimits>,
     history: History,
     /// Once the section has begun.

@@ -1,14 +1,14 @@
 //! The long history: what it keeps, and that a snapshot carries it.
 
 use super::{ChangeRef, HistoryLimits};
-use crate::kv::etcd::KeyValue;
-use crate::kv::{
+use crate::etcd::KeyValue;
+use crate::{
     Blobs, COLLECTIONS_LEVEL, Command, FeatureLevel, FreeBudget, LARGE_LEVEL, LEVEL_8, Loader,
     Machine, Outcome, Refusal, RequestId, Store, WriteOp,
 };
-use crate::raft::{Entry, Index, Membership, Payload};
-use crate::util::protobuf::{put_bytes, put_nested, put_number};
 use proptest::prelude::*;
+use raftkv_raft::{Entry, Index, Membership, Payload};
+use raftkv_util::protobuf::{put_bytes, put_nested, put_number};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 

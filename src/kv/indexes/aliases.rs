@@ -1,12 +1,12 @@
 //! Further names of indexes. An alias is no part of a definition, so moving it builds nothing anew.
 
-use crate::kv::Blobs;
+use crate::Blobs;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Alias {
+pub struct Alias {
     pub name: Vec<u8>,
     pub index: Vec<u8>,
 }
@@ -28,7 +28,7 @@ impl Alias {
 
 /// A clone costs nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Aliases {
+pub struct Aliases {
     indexes: Rc<BTreeMap<Vec<u8>, Vec<u8>>>,
     /// The sums over the encoded aliases.
     pub(super) digest: u64,

@@ -1,9 +1,9 @@
 //! Shows the keys of a table to the search engine.
 
-use crate::kv::KeyRecord;
-use crate::kv::collections::{Collection, Type};
-use crate::kv::search::{Content, KeyState, KeyType, Keys};
-use crate::kv::table::{Pin, Table};
+use crate::KeyRecord;
+use crate::collections::{Collection, Type};
+use crate::table::{Pin, Table};
+use raftkv_search::{Content, KeyState, KeyType, Keys};
 use std::ops::Bound;
 
 impl Content for Collection {

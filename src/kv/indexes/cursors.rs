@@ -6,8 +6,8 @@
 //! A cursor has the finished rows, so its pages show one moment, and it pins nothing. Only the user who
 //! has opened it finds it.
 
-use crate::kv::search::{CursorOptions, Rows};
-use crate::util::resp::Version;
+use raftkv_search::{CursorOptions, Rows};
+use raftkv_util::resp::Version;
 use std::time::Duration;
 
 /// The most cursors of one user, and of all.
@@ -180,7 +180,7 @@ impl Cursors {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::search::rows_of_keys;
+    use raftkv_search::rows_of_keys;
 
     const SECOND: Duration = Duration::from_secs(1);
 

@@ -13,11 +13,12 @@
 //! ```
 
 use super::aliases::{Alias, Aliases};
-use crate::kv::entry::opcode::Opcode;
-use crate::kv::search::Definition;
-use crate::kv::{Blobs, EntryKind, FeatureLevel, LEVEL_12, LEVEL_13};
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
+use crate::entry::opcode::Opcode;
+use crate::{Blobs, EntryKind, FeatureLevel, LEVEL_12, LEVEL_13};
+use raftkv_raft::Index;
+#[cfg(feature = "server")]
+use raftkv_search::Definition;
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
@@ -39,11 +40,11 @@ const DROP_ALIAS: u8 = 7;
 
 /// An encoded definition. A clone shares it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct SavedIndex(Rc<[u8]>);
+pub struct SavedIndex(Rc<[u8]>);
 
 /// An entry that changes the definitions. Its outcome is the reply in RESP.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum IndexChange {
+pub enum IndexChange {
     Create(SavedIndex),
     /// Like `Create`, but an index of the same name gives way. So a restore may repeat it. Aliases stay.
     Replace(SavedIndex),
@@ -67,7 +68,7 @@ pub(crate) enum IndexChange {
 
 /// A clone costs nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Definitions {
+pub struct Definitions {
     by_name: Rc<BTreeMap<Vec<u8>, SavedIndex>>,
     /// The sums over the definitions.
     digest: u64,
@@ -81,11 +82,12 @@ pub(crate) fn no_such_index(name: &[u8]) -> String {
 }
 
 pub(super) fn shown_name(name: &[u8]) -> String {
-    use crate::kv::redis::args::{SHOWN_BYTES_MAX, start_of};
+    use crate::redis::args::{SHOWN_BYTES_MAX, start_of};
     start_of(name, SHOWN_BYTES_MAX).to_string()
 }
 
 impl SavedIndex {
+    #[cfg(feature = "server")]
     pub fn of(definition: &Definition) -> Self {
         SavedIndex(Blobs::to_bytes(definition.words().iter().map(Vec::as_slice)).into())
     }
@@ -122,6 +124,7 @@ impl SavedIndex {
     }
 
     /// A node checks this before it proposes a definition.
+    #[cfg(feature = "server")]
     pub fn parse(&self) -> Result<Definition, String> {
         Definition::parse(&self.words())
     }
@@ -136,8 +139,16 @@ impl SavedIndex {
 impl IndexChange {
     pub const ALTERED_MEANWHILE: &str = "ERR the index has changed meanwhile; nothing was done";
 
+    /// `line` has the arguments of `FT.CREATE`.
+    #[cfg(any(test, feature = "simulation"))]
+    pub fn creating(line: &str) -> IndexChange {
+        let words: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        IndexChange::Create(SavedIndex::of(&Definition::parse(&words).unwrap()))
+    }
+
     /// The change of an `FT.ALTER`. `old` and `fields` are encoded words, and `old` is empty if there is
     /// no index of this name.
+    #[cfg(feature = "server")]
     pub fn adding_fields(name: &[u8], old: &[u8], fields: &[u8]) -> Result<Self, String> {
         let old = SavedIndex::read(&mut Reader::new(old)).map_err(|_| no_such_index(name))?;
         let mut definition = old.parse()?;
@@ -366,7 +377,7 @@ impl Definitions {
         Some(())
     }
 
-    pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         for index in self.iter() {
             out.extend_from_slice(&index.0);
         }
@@ -375,7 +386,7 @@ impl Definitions {
         }
     }
 
-    pub(in crate::kv) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let (mut reader, mut all) = (Reader::new(bytes), Definitions::default());
         while !reader.is_empty() {
             let index = SavedIndex::read(&mut reader)?;

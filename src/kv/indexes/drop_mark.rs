@@ -3,14 +3,14 @@
 //! Each of its steps deletes a page of keys as `DEL` does. The first key is the mark, which does not
 //! exist. So the entry needs no feature level.
 
-use crate::kv::{Blobs, Command, WriteOp};
+use crate::{Blobs, Command, WriteOp};
 use xxhash_rust::xxh3::xxh3_64;
 
 const PREFIX: &str = "raftkv:dropindex:";
 
 /// It stands for the name of an index, which may be longer than a key.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct DropMark(Vec<u8>);
+pub struct DropMark(Vec<u8>);
 
 impl DropMark {
     pub fn of_index(name: &[u8]) -> Self {

@@ -8,28 +8,13 @@
 //! The client's node may know an older definition than the read meets. So the answer names the prefixes,
 //! and that node checks the user's permissions against those.
 
-use super::Indexes;
-use super::content::TableKeys;
-use super::cursors::Asker;
-use super::definitions::{no_such_index, shown_name};
-use super::derived::{LiveIndex, end_of, records_under};
-use crate::kv::redis::Reading;
-use crate::kv::search::Search;
-use crate::kv::table::{Pin, PinKind, Table};
-use crate::kv::{Blobs, FeatureLevel, LEVEL_12, LEVEL_13, Machine, ReadOp};
-use crate::util::codec::{Malformed, Reader, put_bool, put_u8, put_u32};
-use crate::util::resp::{Version, error_reply, put_set, put_simple};
-use std::mem::take;
-use std::ops::Bound;
-
-/// A page of keys becomes one `DEL`, which must fit the lowest limits of a cluster.
-const PAGE_KEYS_MAX: usize = 512;
-const PAGE_BYTES_MAX: usize = 32 * 1024;
-/// The work of an answer that needs no search.
-const ANSWER_WORK: u64 = 20_000;
+use crate::redis::Reading;
+use crate::{Blobs, FeatureLevel, LEVEL_12, LEVEL_13, ReadOp};
+use raftkv_util::codec::{Malformed, Reader, put_bool, put_u8};
+use raftkv_util::resp::Version;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum IndexQuestion {
+pub enum IndexQuestion {
     /// `FT._LIST`, with one empty word. The words of all others begin with the name of an index.
     List = 0,
     Info = 1,
@@ -55,91 +40,32 @@ pub(crate) enum IndexQuestion {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IndexRead {
-    question: IndexQuestion,
-    version: Version,
+    pub(super) question: IndexQuestion,
+    pub(super) version: Version,
     words: Vec<u8>,
 }
 
-pub(crate) enum ReadStep {
-    /// Keys are stale.
-    AwaitsUpdate,
-    AwaitsBuild,
-    Running(Box<RunningSearch>),
-    /// An encoded [`IndexAnswer`].
-    Done(Vec<u8>),
-    /// The node has dropped the keys that a search has pinned.
-    Lost,
-}
-
-/// A search that has paused.
-#[derive(Debug)]
-pub(crate) struct RunningSearch {
-    search: Search,
-    pin: Pin,
-    asked: Asked,
-}
-
-/// What the answer of a search needs besides its result.
-#[derive(Debug, Default)]
-struct Asked {
-    asker: Asker,
-    prefixes: Vec<u8>,
-    bytes_max: usize,
-}
-
 impl IndexQuestion {
-    fn is_search(self) -> bool {
+    pub(super) fn is_search(self) -> bool {
         matches!(self, Self::Search | Self::Aggregate | Self::Hybrid | Self::OpenCursor)
     }
 
-    fn names_asker(self) -> bool {
+    pub(super) fn names_asker(self) -> bool {
         self as u8 >= Self::Aggregate as u8
     }
 
-    fn uses_cursor(self) -> bool {
+    pub(super) fn uses_cursor(self) -> bool {
         self as u8 >= Self::OpenCursor as u8
     }
 }
 
-fn number_in(word: &[u8]) -> u64 {
-    word.try_into().map_or(0, u64::from_be_bytes)
-}
-
-pub(crate) struct IndexAnswer {
-    pub reply: Vec<u8>,
-    prefixes: Vec<u8>,
-}
-
-impl IndexAnswer {
-    fn done(mut reply: Vec<u8>, prefixes: &[u8]) -> ReadStep {
-        reply.reserve_exact(prefixes.len() + size_of::<u32>());
-        reply.extend_from_slice(prefixes);
-        put_u32(&mut reply, prefixes.len() as u32);
-        ReadStep::Done(reply)
-    }
-
-    pub fn decode(mut reply: Vec<u8>) -> Option<Self> {
-        let end = reply.len().checked_sub(size_of::<u32>())?;
-        let length = Reader::new(&reply[end..]).u32("length of the prefixes").ok()?;
-        reply.truncate(end);
-        let prefixes = reply.split_off(end.checked_sub(length as usize)?);
-        (prefixes.is_empty() || Blobs::new(&prefixes).is_ok())
-            .then_some(IndexAnswer { reply, prefixes })
-    }
-
-    /// None if there is no such index.
-    pub fn prefixes(&self) -> impl Iterator<Item = &[u8]> {
-        Blobs::new(&self.prefixes).into_iter().flat_map(|prefixes| prefixes.iter())
-    }
-}
-
 impl IndexRead {
-    pub(crate) fn new(question: IndexQuestion, words: &[&[u8]], version: Version) -> Self {
+    pub fn new(question: IndexQuestion, words: &[&[u8]], version: Version) -> Self {
         let words = if words.is_empty() { &[&b""[..]] } else { words };
         IndexRead { question, version, words: Blobs::to_bytes(words.iter().copied()) }
     }
 
-    fn words(&self) -> Vec<&[u8]> {
+    pub(super) fn words(&self) -> Vec<&[u8]> {
         Blobs::new(&self.words).expect("they were encoded here").to_vec()
     }
 
@@ -151,7 +77,7 @@ impl IndexRead {
 
     /// Adds what only the client's node knows. A search gets the default dialect as its first option, so
     /// that its own `DIALECT` counts instead.
-    pub(crate) fn complete(&mut self, dialect: Option<&str>, user: &str, nonce: fn() -> u64) {
+    pub fn complete(&mut self, dialect: Option<&str>, user: &str, nonce: fn() -> u64) {
         let has_dialect = self.question.is_search() && self.question != IndexQuestion::Hybrid;
         if let Some(dialect) = dialect.filter(|_| has_dialect) {
             self.insert(2, &[b"DIALECT", dialect.as_bytes()]);
@@ -162,34 +88,11 @@ impl IndexRead {
     }
 
     /// The name of the index, if the read may open a cursor on it.
-    pub(crate) fn index_of_new_cursor(&self) -> Option<Vec<u8>> {
+    pub fn index_of_new_cursor(&self) -> Option<Vec<u8>> {
         (self.question == IndexQuestion::OpenCursor).then(|| self.words()[0].to_vec())
     }
 
-    fn asker_and_arguments<'a>(&self, words: &'a [&'a [u8]]) -> (Asker, &'a [&'a [u8]]) {
-        match &words[1..] {
-            [user, nonce, args @ ..] if self.question.names_asker() => {
-                (Asker { user: user.to_vec(), nonce: number_in(nonce) }, args)
-            }
-            args => (Asker::default(), args),
-        }
-    }
-
-    fn begin_search(
-        &self,
-        live: &LiveIndex,
-        args: &[&[u8]],
-        seed: u64,
-        bytes_max: usize,
-    ) -> Result<Search, String> {
-        if self.question == IndexQuestion::Search {
-            return Search::begin(&live.index, args, self.version, bytes_max);
-        }
-        let is_hybrid = self.question == IndexQuestion::Hybrid;
-        Search::begin_aggregation(&live.index, args, is_hybrid, seed, self.version, bytes_max)
-    }
-
-    pub(in crate::kv) fn level(&self) -> FeatureLevel {
+    pub(crate) fn level(&self) -> FeatureLevel {
         if self.question as u8 >= IndexQuestion::Definition as u8 { LEVEL_13 } else { LEVEL_12 }
     }
 
@@ -201,13 +104,13 @@ impl IndexRead {
         self.words.len()
     }
 
-    pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_u8(out, self.question as u8);
         put_bool(out, self.version == Version::Resp3);
         out.extend_from_slice(&self.words);
     }
 
-    pub(in crate::kv) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         use IndexQuestion::{Aggregate, DeleteCursor, Hybrid, OpenCursor, ReadCursor};
         use IndexQuestion::{Definition, Info, Keys, List, Prefixes, Search};
         const WHAT: &str = "what to read of an index";
@@ -222,184 +125,19 @@ impl IndexRead {
 
 impl ReadOp {
     #[inline]
-    pub(crate) fn index_read(&self) -> Option<&IndexRead> {
+    pub fn index_read(&self) -> Option<&IndexRead> {
         let ReadOp::Redis(read) = self else { return None };
         if let Reading::Index(read) = &read.what { Some(read) } else { None }
     }
 
     #[inline]
-    pub(crate) fn is_index_search(&self) -> bool {
+    pub fn is_index_search(&self) -> bool {
         self.index_read().is_some_and(|read| read.question.is_search())
     }
 
     /// Only the leader has cursors.
     #[inline]
-    pub(crate) fn uses_cursor(&self) -> bool {
+    pub fn uses_cursor(&self) -> bool {
         self.index_read().is_some_and(|read| read.question.uses_cursor())
-    }
-}
-
-impl RunningSearch {
-    pub fn memory_bytes(&self) -> usize {
-        self.search.memory_bytes()
-    }
-}
-
-fn no_index_for_search(name: &[u8]) -> Vec<u8> {
-    error_reply(&format!("No such index {}", shown_name(name)))
-}
-
-fn page_of_keys(live: &LiveIndex, table: &Table, start: &[u8]) -> Vec<u8> {
-    let (mut page, mut bytes) = (vec![&b""[..]], 0);
-    for (count, record) in records_under(table, &live.prefixes, start).enumerate() {
-        if count == PAGE_KEYS_MAX || (count > 0 && bytes + record.key.len() > PAGE_BYTES_MAX) {
-            page[0] = record.key;
-            break;
-        }
-        bytes += record.key.len();
-        page.extend(live.index.contains(record.key).then_some(record.key));
-    }
-    Blobs::to_bytes(page)
-}
-
-impl Indexes {
-    /// The answer of a search whose last step has given this reply.
-    fn conclude(&mut self, search: &mut Search, reply: Vec<u8>, asked: Asked) -> ReadStep {
-        let Asked { asker, prefixes, bytes_max } = asked;
-        let Some(result) = search.cursor.take() else { return IndexAnswer::done(reply, &prefixes) };
-        match self.cursors.open(asker, (search.index_name(), &prefixes), result, bytes_max) {
-            Ok((page, _)) => IndexAnswer::done(page, &prefixes),
-            Err(error) => IndexAnswer::done(error_reply(&error), &prefixes),
-        }
-    }
-
-    /// `FT.CURSOR READ` or `DEL`.
-    fn use_cursor(
-        &mut self,
-        read: &IndexRead,
-        bytes_max: usize,
-    ) -> Result<(Vec<u8>, Vec<u8>), String> {
-        let words = read.words();
-        let (asker, args) = read.asker_and_arguments(&words);
-        let number = |at: usize| args.get(at).map_or(0, |word| number_in(word));
-        if read.question == IndexQuestion::ReadCursor {
-            self.cursors.read((number(0), number(1) as usize), &asker, read.version, bytes_max)
-        } else if self.cursors.delete(number(0), &asker) {
-            Ok((b"+OK\r\n".to_vec(), Vec::new()))
-        } else {
-            Err("Cursor does not exist".to_owned())
-        }
-    }
-}
-
-impl Machine {
-    /// Begins a read on the present state, for about as much `work` as it takes from that budget. The
-    /// answer has about `bytes_max` at most.
-    pub(crate) fn begin_index_read(
-        &mut self,
-        read: &IndexRead,
-        bytes_max: usize,
-        work: &mut u64,
-    ) -> ReadStep {
-        assert!(!self.is_applying(), "no reader sees a part of an entry");
-        if let IndexQuestion::ReadCursor | IndexQuestion::DeleteCursor = read.question {
-            let used = self.indexes.use_cursor(read, bytes_max);
-            let (reply, prefixes) = used.unwrap_or_else(|error| (error_reply(&error), Vec::new()));
-            *work = work.saturating_sub(ANSWER_WORK + reply.len() as u64);
-            return IndexAnswer::done(reply, &prefixes);
-        }
-        let revision = self.applied_revision();
-        let (indexes, store) = self.indexes_and_store();
-        if indexes.derived.as_ref().is_some_and(|derived| !derived.is_fresh(store)) {
-            return ReadStep::AwaitsUpdate;
-        }
-        let words = read.words();
-        let (asker, args) = read.asker_and_arguments(&words);
-        let saved = indexes.definitions.resolve(words[0]).cloned();
-        let name = saved.as_ref().map_or(words[0], |it| it.name());
-        let live = indexes.derived.as_ref().and_then(|derived| derived.find(name));
-        let Some(live) = live.filter(|_| read.question != IndexQuestion::List) else {
-            *work = work.saturating_sub(ANSWER_WORK);
-            return IndexAnswer::done(self.reply_without_index(read, name), &[]);
-        };
-        let prefixes = Blobs::to_bytes(live.prefixes.iter().map(Vec::as_slice));
-        let table = &mut store.collections;
-        let reply = match read.question {
-            IndexQuestion::Prefixes | IndexQuestion::Keys if name != words[0] => {
-                [b"+", name].concat()
-            }
-            IndexQuestion::List | IndexQuestion::Prefixes => Vec::new(),
-            IndexQuestion::Definition => saved.as_ref().map_or_else(Vec::new, |it| it.to_bytes()),
-            IndexQuestion::Info => live.index.info(read.version, live.built_share()),
-            _ if !live.is_built() => return ReadStep::AwaitsBuild,
-            IndexQuestion::Keys => page_of_keys(live, table, args.first().unwrap_or(&&[][..])),
-            _ => {
-                let bytes_max = bytes_max.saturating_sub(prefixes.len() + size_of::<u32>());
-                match read.begin_search(live, args, asker.nonce, bytes_max) {
-                    Err(error) => error_reply(&error),
-                    Ok(mut search) => {
-                        let asked = Asked { asker, prefixes, bytes_max };
-                        if let Some(reply) = search.step(&TableKeys { table, pin: None }, work) {
-                            return indexes.conclude(&mut search, reply, asked);
-                        }
-                        let end = live.prefixes.last().and_then(|last| end_of(last));
-                        let end = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-                        let bounds = (Bound::Included(&live.prefixes[0][..]), end);
-                        let pin = table.pin(bounds, PinKind::Firm(revision));
-                        return ReadStep::Running(Box::new(RunningSearch { search, pin, asked }));
-                    }
-                }
-            }
-        };
-        *work = work.saturating_sub(ANSWER_WORK + reply.len() as u64);
-        IndexAnswer::done(reply, &prefixes)
-    }
-
-    fn reply_without_index(&self, read: &IndexRead, name: &[u8]) -> Vec<u8> {
-        let unreadable = self.definitions().get(name).and_then(|saved| saved.parse().err());
-        let mut reply = Vec::new();
-        match (read.question, unreadable) {
-            (IndexQuestion::List, _) => {
-                put_set(&mut reply, read.version, self.definitions().iter().len());
-                for index in self.definitions().iter() {
-                    let name = String::from_utf8_lossy(index.name());
-                    put_simple(&mut reply, &name.replace(['\r', '\n'], " "));
-                }
-            }
-            // A definition that this version cannot read can still be dropped.
-            (IndexQuestion::Prefixes, Some(_)) | (IndexQuestion::Definition, None) => {}
-            (_, Some(error)) => reply = error_reply(&error),
-            (question, None) if question.is_search() => reply = no_index_for_search(name),
-            (_, None) => reply = error_reply(&no_such_index(name)),
-        }
-        reply
-    }
-
-    pub(crate) fn resume_search(&mut self, mut it: Box<RunningSearch>, work: &mut u64) -> ReadStep {
-        let step = match self.store().table_of(&it.pin) {
-            None => ReadStep::Lost,
-            Some(table) => match it.search.step(&TableKeys { table, pin: Some(&it.pin) }, work) {
-                None => return ReadStep::Running(it),
-                Some(reply) => self.indexes.conclude(&mut it.search, reply, take(&mut it.asked)),
-            },
-        };
-        self.discard_search(*it);
-        step
-    }
-
-    pub(crate) fn has_index_of(&self, running: &RunningSearch) -> bool {
-        self.definitions().get(running.search.index_name()).is_some()
-    }
-
-    /// Ends a search whose index is gone.
-    pub(crate) fn end_without_index(&mut self, running: RunningSearch) -> ReadStep {
-        let reply = no_index_for_search(running.search.index_name());
-        self.discard_search(running);
-        IndexAnswer::done(reply, &[])
-    }
-
-    /// Frees over the next turns what only this search has kept of its index.
-    pub(crate) fn discard_search(&mut self, running: RunningSearch) {
-        self.indexes.derived.get_or_insert_default().discard(running.search.into_remains());
     }
 }

@@ -1,10 +1,10 @@
 //! What operators see of each index at this node.
 
 use super::definitions::SavedIndex;
-use crate::kv::Machine;
+use crate::Machine;
 
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct IndexSummary<'a> {
+pub struct IndexSummary<'a> {
     pub name: &'a [u8],
     pub keys: usize,
     /// The present keys that have a value which does not fit its field.
@@ -22,12 +22,12 @@ impl IndexSummary<'_> {
 
 impl Machine {
     /// `None`: there is no such index, or this version cannot read its definition.
-    pub(crate) fn index_summary(&self, name: &[u8]) -> Option<IndexSummary<'_>> {
+    pub fn index_summary(&self, name: &[u8]) -> Option<IndexSummary<'_>> {
         self.summary_of(self.definitions().get(name)?)
     }
 
     /// In the order of their names.
-    pub(crate) fn index_summaries(&self) -> impl Iterator<Item = IndexSummary<'_>> {
+    pub fn index_summaries(&self) -> impl Iterator<Item = IndexSummary<'_>> {
         self.definitions().iter().filter_map(|saved| self.summary_of(saved))
     }
 

@@ -1,11 +1,11 @@
 //! Indexes against a plain scan, with so little work per turn that every part pauses.
 
 use super::*;
-use crate::kv::redis::{Invocation, row_named};
-use crate::kv::search::Definition;
-use crate::kv::{Command, LEVEL_12, Loader, WriteOp};
-use crate::raft::{Entry, Member, Membership, Payload};
-use crate::util::resp::Version;
+use crate::redis::{Invocation, row_named};
+use crate::{Command, LEVEL_12, Loader, WriteOp};
+use raftkv_raft::{Entry, Member, Membership, Payload};
+use raftkv_search::Definition;
+use raftkv_util::resp::Version;
 use std::rc::Rc;
 
 fn words(line: &str) -> Vec<&[u8]> {
@@ -63,13 +63,6 @@ fn flush(machine: &mut Machine) {
 
 fn saved(line: &str) -> SavedIndex {
     SavedIndex::of(&Definition::parse(&words(line)).unwrap())
-}
-
-impl IndexChange {
-    /// `line` has the arguments of `FT.CREATE`.
-    pub(crate) fn creating(line: &str) -> IndexChange {
-        IndexChange::Create(saved(line))
-    }
 }
 
 fn change(machine: &mut Machine, change: &IndexChange) -> String {
@@ -161,7 +154,7 @@ fn a_search_finds_what_a_scan_finds_at_its_beginning_wherever_the_work_pauses() 
             let scale = rng.u32(8..19);
             let room_bytes = if rng.u8(..50) == 0 { 0 } else { usize::MAX };
             work_on(machine, rng.u64(1..1 << scale), room_bytes);
-            machine.free_some(crate::kv::FreeBudget::of(usize::MAX, usize::MAX));
+            machine.free_some(crate::FreeBudget::of(usize::MAX, usize::MAX));
             let work = &mut rng.u64(1..1 << scale);
             let (step, expected) = match running.take() {
                 Some((search, expected)) => (machine.resume_search(search, work), expected),
@@ -308,7 +301,7 @@ fn a_flush_that_is_rolled_back_leaves_the_definitions_and_the_contents() {
     create(machine);
     send(machine, "hset a1 g g1 t x");
     settle(machine, usize::MAX);
-    let at = crate::kv::EntryMoment { index: machine.applied() + 1, now_ms: 0 };
+    let at = crate::EntryMoment { index: machine.applied() + 1, now_ms: 0 };
     let (_, store) = machine.indexes_and_store();
     store.begin();
     store.apply_ops(&WriteOp::Flush.ops(), at);

@@ -3,19 +3,19 @@
 
 use super::Stay;
 use super::timed::ResolvedExpiry;
-use crate::kv::entry::op::Op;
-use crate::kv::entry::opcode::{Family, Opcode, Traits};
-use crate::kv::etcd::{Touch, touched, touched_by_range};
-use crate::kv::redis::Reading;
-use crate::kv::{Command, EntryKind, Load, LoadStep, ReadOp, Record, Request};
-use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
+use crate::entry::op::Op;
+use crate::entry::opcode::{Family, Opcode, Traits};
+use crate::etcd::{Touch, touched, touched_by_range};
+use crate::redis::Reading;
+use crate::{Command, EntryKind, Load, LoadStep, ReadOp, Record, Request};
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 
 /// Later than every expiry time.
-pub(crate) const NEVER_MS: u64 = u64::MAX;
+pub const NEVER_MS: u64 = u64::MAX;
 
 /// An entry that removes whatever is due at its stamp from the keys of one name, in all databases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct RemoveDue<'a> {
+pub struct RemoveDue<'a> {
     pub stamp: u64,
     pub key: &'a [u8],
 }
@@ -39,7 +39,7 @@ impl<'a> RemoveDue<'a> {
 
 /// A key on which the result of a request depends.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum UsedKey<'a> {
+pub enum UsedKey<'a> {
     Named(&'a [u8]),
     /// The request reads the values of the strings from the first key on, and before the second.
     Values(&'a [u8], Option<&'a [u8]>),
@@ -51,7 +51,7 @@ type Visitor<'v> = &'v mut dyn FnMut(UsedKey<'_>);
 
 impl Request {
     /// Shows every key that it may use, and possibly others. As in Redis, counting the keys uses none.
-    pub(crate) fn visit_keys(&self, visit: Visitor<'_>) {
+    pub fn visit_keys(&self, visit: Visitor<'_>) {
         match self {
             Request::Get { key } => visit(UsedKey::Named(key)),
             Request::Read(op) => op.step().op.visit_keys(visit),
@@ -81,7 +81,7 @@ fn used_by(touch: Touch<'_>) -> UsedKey<'_> {
 }
 
 impl Op<'_> {
-    pub(crate) fn visit_keys(&self, visit: Visitor<'_>) {
+    pub fn visit_keys(&self, visit: Visitor<'_>) {
         match self {
             Op::Command(command) => command.visit_keys(visit),
             Op::ReadCommand(encoded) => Reading::invocation(encoded).visit_keys(visit),
@@ -98,7 +98,7 @@ impl Op<'_> {
 
     /// No key or field that gets its expiry time from this operation is due before the result.
     #[inline]
-    pub(crate) fn earliest_expiry(&self, times: Times) -> u64 {
+    pub fn earliest_expiry(&self, times: Times) -> u64 {
         let earliest = match self {
             Op::Set { expiry, .. } | Op::Expire { expiry, .. } => {
                 match expiry.resolve(Stay::FOREVER, times.now_ms) {
@@ -116,7 +116,7 @@ impl Op<'_> {
 
 /// What the expiry times of an entry depend on, in milliseconds of Unix time.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Times {
+pub struct Times {
     /// The stamp of the entry.
     pub now_ms: u64,
     /// No key that exists before the entry expires earlier.
@@ -125,7 +125,7 @@ pub(crate) struct Times {
 
 impl Load<'_> {
     /// No key or field that it loads is due before the result, which may be in the past.
-    pub(crate) fn earliest_expiry(&self) -> u64 {
+    pub fn earliest_expiry(&self) -> u64 {
         let earliest = match &self.step {
             LoadStep::Keys(keys) => keys.iter().map(|it| or_never(it.stay.expires_at())).min(),
             LoadStep::Records { records, .. } => {
@@ -150,13 +150,13 @@ fn or_never(expires_at: u64) -> u64 {
 
 impl Command<'_> {
     /// Whether commands of this kind can advance the log's time, or set expiry times.
-    pub(crate) fn may_set_times(command: &[u8]) -> bool {
+    pub fn may_set_times(command: &[u8]) -> bool {
         let family = Traits::of(command).map(|traits| traits.family);
         matches!(family, Some(Family::TimedWrite))
             || matches!(
                 EntryKind::of(command),
                 EntryKind::Load | EntryKind::RemoveDue | EntryKind::TimeShift
             )
-            || !crate::kv::QueuesChange::returned_deliveries(command).is_empty()
+            || !crate::QueuesChange::returned_deliveries(command).is_empty()
     }
 }

@@ -5,12 +5,12 @@
 //! entry: opcode 1; up to the end: database 1, key, index of its last change 8
 //! ```
 
-use crate::kv::entry::opcode::Opcode;
-use crate::kv::redis::{DATABASES, Db, database, put_db, read_db};
-use crate::kv::table::Table;
-use crate::kv::{EventClass, Key, Stay, Store, glob};
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
+use crate::entry::opcode::Opcode;
+use crate::redis::{DATABASES, Db, database, put_db, read_db};
+use crate::table::Table;
+use crate::{EventClass, Key, Stay, Store, glob};
+use raftkv_raft::Index;
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 use std::ops::Range;
 
 /// The longest pattern. Matching a key takes up to the product of both lengths.
@@ -18,7 +18,7 @@ const EVICTABLE_PATTERN_BYTES_MAX: usize = 256;
 
 /// The value of `--evictable`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Evictable(Vec<(Range<Db>, Vec<u8>)>);
+pub struct Evictable(Vec<(Range<Db>, Vec<u8>)>);
 
 /// Redis's `maxmemory-policy`. The numbers are part of the peer protocol.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -75,7 +75,7 @@ impl EvictionPolicy {
 
 /// A key that may be evicted.
 #[derive(Debug, Clone)]
-pub(crate) struct Candidate {
+pub struct Candidate {
     pub db: Db,
     pub key: Key,
     pub modified: Index,
@@ -86,7 +86,7 @@ pub(crate) struct Candidate {
 }
 
 /// The keys that begin as a pattern does, numbered from 0 on, so that they can be sampled.
-pub(crate) struct Candidates<'a> {
+pub struct Candidates<'a> {
     sections: Vec<Section<'a>>,
     pub count: usize,
     policy: EvictionPolicy,
@@ -199,7 +199,7 @@ impl Candidates<'_> {
 
 /// An entry that removes keys unless they have changed. Its outcome counts those that it has removed.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Eviction<'a>(Vec<(Db, &'a [u8], Index)>);
+pub struct Eviction<'a>(Vec<(Db, &'a [u8], Index)>);
 
 impl<'a> Eviction<'a> {
     /// Adds a key to an entry, which may be empty so far.
@@ -225,7 +225,7 @@ impl<'a> Eviction<'a> {
         self.0.iter().map(|(_, key, _)| *key)
     }
 
-    pub(in crate::kv) fn apply(&self, store: &mut Store, at: Index) -> i64 {
+    pub(crate) fn apply(&self, store: &mut Store, at: Index) -> i64 {
         let mut evicted = 0;
         for &(db, key, modified) in &self.0 {
             let store = store.database_mut(db);
@@ -244,7 +244,7 @@ impl<'a> Eviction<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::Stay;
+    use crate::Stay;
 
     fn all(rules: &str, store: &Store) -> Vec<Candidate> {
         let rules = Evictable::parse(rules).unwrap();

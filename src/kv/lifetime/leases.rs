@@ -5,12 +5,12 @@
 //! was last renewed, because a renewal is no entry of the log. `node/leases.rs` ends those that nobody
 //! renews.
 
-use crate::kv::costs::units::OP_WORK;
-use crate::kv::entry::opcode::Opcode;
-use crate::kv::rules::LEASE_IDS_OF_CLUSTER;
-use crate::kv::{Outcome, Refusal, Store};
-use crate::raft::{Index, Membership};
-use crate::util::codec::{Malformed, Reader, put_u32, put_u64};
+use crate::costs::units::OP_WORK;
+use crate::entry::opcode::Opcode;
+use crate::rules::LEASE_IDS_OF_CLUSTER;
+use crate::{Outcome, Refusal, Store};
+use raftkv_raft::{Index, Membership};
+use raftkv_util::codec::{Malformed, Reader, put_u32, put_u64};
 use std::collections::BTreeMap;
 use std::fmt;
 use xxhash_rust::xxh3::xxh3_64;
@@ -64,13 +64,13 @@ const CLUSTER_ID_BITS: u32 = 46;
 
 const ENDED_BYTES: usize = 16;
 
-/// Only nodes of [`crate::kv::LARGE_LEVEL`] know such ids.
+/// Only nodes of [`crate::LARGE_LEVEL`] know such ids.
 pub(crate) fn is_negative(id: LeaseId) -> bool {
     id > LEASE_ID_MAX
 }
 
 impl Leases {
-    pub(in crate::kv) fn has_negative_ids(&self) -> bool {
+    pub(crate) fn has_negative_ids(&self) -> bool {
         self.by_id.last_key_value().is_some_and(|(id, _)| is_negative(*id))
     }
 
@@ -91,11 +91,11 @@ impl Leases {
         self.by_id.is_empty()
     }
 
-    pub(in crate::kv) fn digest(&self) -> u64 {
+    pub(crate) fn digest(&self) -> u64 {
         self.digest
     }
 
-    pub(in crate::kv) fn insert(&mut self, id: LeaseId, lease: Lease) {
+    pub(crate) fn insert(&mut self, id: LeaseId, lease: Lease) {
         self.remove(id);
         self.digest = self.digest.wrapping_add(hash(id, lease));
         self.by_id.insert(id, lease);
@@ -109,7 +109,7 @@ impl Leases {
 
     /// Chooses the id for a grant that has none. It depends on the cluster, so that clients of an
     /// earlier cluster at this address find their leases gone, and do not renew those of others.
-    pub(in crate::kv) fn with_id<'a>(
+    pub(crate) fn with_id<'a>(
         &self,
         change: LeaseChange<'a>,
         members: &Membership,
@@ -130,11 +130,11 @@ impl Leases {
         wanted + taken.zip(wanted..).take_while(|(id, next)| id == next).count() as LeaseId
     }
 
-    pub(in crate::kv) fn encoded_bytes(&self) -> usize {
+    pub(crate) fn encoded_bytes(&self) -> usize {
         size_of::<u32>() + self.by_id.len() * 3 * size_of::<u64>()
     }
 
-    pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_u32(out, self.by_id.len() as u32);
         for (id, Lease { ttl_ms, granted_at }) in &self.by_id {
             [id, ttl_ms, granted_at].into_iter().for_each(|number| put_u64(out, *number));
@@ -142,7 +142,7 @@ impl Leases {
     }
 
     /// Fails also if bytes are missing.
-    pub(in crate::kv) fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let mut leases = Leases::default();
         for _ in 0..reader.u32("number of leases")? {
             let id = read_lease_id(reader)?;
@@ -165,21 +165,21 @@ pub fn read_lease_id(reader: &mut Reader<'_>) -> Result<LeaseId, Malformed> {
     if id != 0 { Ok(id) } else { Err(Malformed("id of a lease")) }
 }
 
-pub(in crate::kv) fn read_ttl(reader: &mut Reader<'_>) -> Result<u64, Malformed> {
+pub(crate) fn read_ttl(reader: &mut Reader<'_>) -> Result<u64, Malformed> {
     let ttl_ms = reader.u64("time to live")?;
     let is_valid = (1..=LEASE_TTL_MS_MAX).contains(&ttl_ms);
     if is_valid { Ok(ttl_ms) } else { Err(Malformed("time to live")) }
 }
 
 impl<'a> LeaseChange<'a> {
-    pub(in crate::kv) fn opcode(&self) -> Opcode {
+    pub(crate) fn opcode(&self) -> Opcode {
         match self {
             LeaseChange::Grant { .. } => Opcode::GrantLease,
             LeaseChange::End(_) => Opcode::EndLeases,
         }
     }
 
-    pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         match self {
             LeaseChange::Grant { id, ttl_ms } => {
                 put_u64(out, *id);
@@ -189,7 +189,7 @@ impl<'a> LeaseChange<'a> {
         }
     }
 
-    pub(in crate::kv) fn read(opcode: Opcode, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
+    pub(crate) fn read(opcode: Opcode, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         if opcode == Opcode::GrantLease {
             let id = reader.u64("id of a lease")?;
             return Ok(LeaseChange::Grant { id, ttl_ms: read_ttl(reader)? });
@@ -204,7 +204,7 @@ impl<'a> LeaseChange<'a> {
     }
 
     /// The work of the change; see `work.rs`.
-    pub(in crate::kv) fn work(&self, store: &Store) -> u64 {
+    pub(crate) fn work(&self, store: &Store) -> u64 {
         match self {
             LeaseChange::Grant { .. } => OP_WORK,
             LeaseChange::End(ended) => {
@@ -246,7 +246,7 @@ impl fmt::Debug for EndedLeases<'_> {
 }
 
 impl Store {
-    pub(in crate::kv) fn change_leases(&mut self, change: LeaseChange<'_>, at: Index) -> Outcome {
+    pub(crate) fn change_leases(&mut self, change: LeaseChange<'_>, at: Index) -> Outcome {
         self.add_work(OP_WORK);
         match change {
             LeaseChange::Grant { id, ttl_ms } => {
@@ -278,7 +278,7 @@ impl Store {
     }
 
     /// Whether the key may have this lease from now on.
-    pub(in crate::kv) fn check_lease(&self, id: LeaseId, key: &[u8]) -> Result<(), Refusal> {
+    pub(crate) fn check_lease(&self, id: LeaseId, key: &[u8]) -> Result<(), Refusal> {
         if self.leases.get(id).is_none() {
             return Err(Refusal::UnknownLease);
         }

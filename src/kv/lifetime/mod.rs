@@ -6,9 +6,9 @@ pub mod leases;
 pub(super) mod shift;
 pub mod timed;
 
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader, put_u64};
 use leases::{LeaseId, is_negative};
+use raftkv_raft::Index;
+use raftkv_util::codec::{Malformed, Reader, put_u64};
 use timed::EXPIRES_AT_MAX;
 
 /// When an operation is executed, according to the log.
@@ -57,7 +57,8 @@ impl Stay {
     }
 
     #[inline]
-    pub(crate) fn encode(self, out: &mut Vec<u8>) {
+    #[doc(hidden)]
+    pub fn encode(self, out: &mut Vec<u8>) {
         if self.is_negative {
             put_u64(out, OF_LEASE);
         }
@@ -65,7 +66,8 @@ impl Stay {
     }
 
     #[inline]
-    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+    #[doc(hidden)]
+    pub fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         Ok(match reader.u64("how long a key stays")? {
             OF_LEASE => Stay::with_lease(reader.u64("id of a lease")?),
             number => Stay::from_number(number),
@@ -80,7 +82,8 @@ impl Stay {
 
     /// Whether the key has an expiry time, and that time has come.
     #[inline]
-    pub(crate) fn is_over(self, now_ms: u64) -> bool {
+    #[doc(hidden)]
+    pub fn is_over(self, now_ms: u64) -> bool {
         (1..=now_ms).contains(&self.expires_at())
     }
 

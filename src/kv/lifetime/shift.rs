@@ -8,13 +8,13 @@
 //! The shift of a *guess* goes only forward, and moves all times. So no key lives too short.
 
 use super::Stay;
-use crate::kv::collections::Type;
-use crate::kv::costs::units::OP_WORK;
-use crate::kv::entry::opcode::Opcode;
-use crate::kv::store::{Data, Store, Stored};
-use crate::kv::{EntryKind, Key, Machine};
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader, put_u8, put_u64};
+use crate::collections::Type;
+use crate::costs::units::OP_WORK;
+use crate::entry::opcode::Opcode;
+use crate::store::{Data, Store, Stored};
+use crate::{EntryKind, Key, Machine};
+use raftkv_raft::Index;
+use raftkv_util::codec::{Malformed, Reader, put_u8, put_u64};
 use std::ops::RangeInclusive;
 
 /// The keys or elements that one step looks at.
@@ -24,7 +24,7 @@ const ITEMS_PER_STEP: usize = 256;
 const MOVED_MS_MAX: u64 = (1 << 46) - 1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct TimeShift {
+pub struct TimeShift {
     pub from_ms: u64,
     pub to_ms: u64,
     /// Only keys that have changed after this revision are shifted.
@@ -104,7 +104,7 @@ impl TimeShift {
 /// By how much the log's time was set back, and which time it had reached before. A guess counts as set
 /// back by its doubt, from the end of time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Setback {
+pub struct Setback {
     pub by_ms: u64,
     pub reached_ms: u64,
 }
@@ -135,20 +135,20 @@ impl Setback {
 
 impl Machine {
     /// `None` once all keys that were shifted have expired.
-    pub(crate) fn setback(&self, now_ms: u64) -> Option<Setback> {
+    pub fn setback(&self, now_ms: u64) -> Option<Setback> {
         self.loads.setback.filter(|it| now_ms < it.reached_ms)
     }
 
     /// By how much the log's time may be behind, because it is a guess.
     #[inline]
-    pub(crate) fn doubt_ms(&self) -> u64 {
+    pub fn doubt_ms(&self) -> u64 {
         self.loads.setback.filter(|it| it.reached_ms == u64::MAX).map_or(0, |it| it.by_ms)
     }
 }
 
 /// How far a shift has come. It adds and removes no key, so ranks stay valid.
 #[derive(Debug, Default)]
-pub(in crate::kv) struct ShiftCursor {
+pub(crate) struct ShiftCursor {
     /// Each database has two: its strings, and its collections.
     table: usize,
     key: usize,
@@ -168,7 +168,7 @@ impl ShiftCursor {
     ) -> bool {
         let moves_nothing = shift.is_of_guess() && shift.length_ms() == 0;
         while !moves_nothing && self.table < 2 * store.databases().count() {
-            self.step(store.database_mut((self.table / 2) as crate::kv::redis::Db), shift, at);
+            self.step(store.database_mut((self.table / 2) as crate::redis::Db), shift, at);
             if store.work() >= work_max {
                 return false;
             }

@@ -1,17 +1,17 @@
 //! Operations that depend on the time, and their encoding.
 //!
 //! No node uses its own clock when it applies one. The leader that proposes the operation writes a
-//! *stamp* into its bytes, always at the same place, and all nodes use that. [`crate::kv::Machine`]
+//! *stamp* into its bytes, always at the same place, and all nodes use that. [`crate::Machine`]
 //! makes sure that no stamp sets the time back. A key exists until an entry of the log removes it,
 //! whatever any clock says. `node/expiry.rs` puts that entry before every request that would meet it.
 
 use super::leases::read_lease_id;
 use super::{LeaseId, Stay};
-use crate::kv::COLLECTIONS_LEVEL;
-use crate::kv::entry::opcode::Opcode;
-use crate::kv::redis::RedisOp;
-use crate::kv::{Condition, Transaction};
-use crate::util::codec::{
+use crate::COLLECTIONS_LEVEL;
+use crate::entry::opcode::Opcode;
+use crate::redis::RedisOp;
+use crate::{Condition, Transaction};
+use raftkv_util::codec::{
     Malformed, Reader, put_blob, put_bool, put_i64, put_u8, put_u32, put_u64,
 };
 use std::cmp::Ordering;
@@ -98,7 +98,7 @@ const CONDITIONS: [TimeCondition; 6] = [
 ];
 
 impl<'a> TimedOp<'a> {
-    pub(in crate::kv) fn opcode(&self) -> Opcode {
+    pub(crate) fn opcode(&self) -> Opcode {
         match self {
             TimedOp::Set { .. } => Opcode::TimedSet,
             TimedOp::Expire { .. } => Opcode::Expire,
@@ -117,7 +117,7 @@ impl<'a> TimedOp<'a> {
         }
     }
 
-    pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         match *self {
             TimedOp::Set { key, value, condition, get, expiry } => {
                 put_blob(out, key);
@@ -139,7 +139,7 @@ impl<'a> TimedOp<'a> {
     }
 
     #[inline(always)]
-    pub(in crate::kv) fn read(opcode: Opcode, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
+    pub(crate) fn read(opcode: Opcode, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         Ok(match opcode {
             Opcode::TimedSet => TimedOp::Set {
                 key: reader.blob("key")?,
@@ -201,7 +201,7 @@ impl<'a> TimedOp<'a> {
     }
 
     /// Whether it gives a lease to a key.
-    pub(in crate::kv) fn names_lease(&self) -> bool {
+    pub(crate) fn names_lease(&self) -> bool {
         match self {
             TimedOp::Set { expiry, .. } | TimedOp::Expire { expiry, .. } => {
                 expiry.lease().is_some()
@@ -224,7 +224,7 @@ impl From<Stay> for Expiry {
 
 /// What an [`Expiry`] means at a given time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::kv) enum ResolvedExpiry {
+pub(crate) enum ResolvedExpiry {
     Lives(Stay),
     /// The key expires at once.
     Expired,
@@ -232,12 +232,12 @@ pub(in crate::kv) enum ResolvedExpiry {
 
 impl Expiry {
     #[inline]
-    pub(in crate::kv) fn lease(self) -> Option<LeaseId> {
+    pub(crate) fn lease(self) -> Option<LeaseId> {
         if let Expiry::Lease(id) = self { Some(id) } else { None }
     }
 
     /// What it means at the time `now` for a key whose lifetime is `current`.
-    pub(in crate::kv) fn resolve(self, current: Stay, now: u64) -> ResolvedExpiry {
+    pub(crate) fn resolve(self, current: Stay, now: u64) -> ResolvedExpiry {
         let at = match self {
             Expiry::Never => return ResolvedExpiry::Lives(Stay::FOREVER),
             Expiry::Keep => return ResolvedExpiry::Lives(current),
@@ -285,7 +285,7 @@ impl Expiry {
 impl TimeCondition {
     /// Whether the condition holds for a key whose lifetime would change from `current` to `wanted`. A
     /// key with a lease has no time.
-    pub(in crate::kv) fn holds(self, current: Stay, wanted: ResolvedExpiry) -> bool {
+    pub(crate) fn holds(self, current: Stay, wanted: ResolvedExpiry) -> bool {
         let current = current.expires_at();
         let wanted = match wanted {
             ResolvedExpiry::Expired => 0,

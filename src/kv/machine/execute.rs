@@ -1,14 +1,12 @@
 //! Executes typed writes on the store. What they do is part of the log's format.
 
-use crate::kv::collections::Type;
-use crate::kv::entry::op::{Op, Report, Step};
-use crate::kv::lifetime::timed::ResolvedExpiry;
-use crate::kv::store::EventClass;
-use crate::kv::{
-    Condition, EntryMoment, Expiry, Outcome, Refusal, Stay, Store, TimeCondition, Value,
-};
-use crate::raft::Index;
-use crate::util::resp::Digits;
+use crate::collections::Type;
+use crate::entry::op::{Op, Report, Step};
+use crate::lifetime::timed::ResolvedExpiry;
+use crate::store::EventClass;
+use crate::{Condition, EntryMoment, Expiry, Outcome, Refusal, Stay, Store, TimeCondition, Value};
+use raftkv_raft::Index;
+use raftkv_util::resp::Digits;
 
 const OF_STRING: EventClass = EventClass::Of(Type::String);
 
@@ -42,7 +40,7 @@ impl Report {
 
 impl Store {
     /// Executes a typed write. Commands and reads have a budget, so `steps.rs` runs those.
-    pub(in crate::kv) fn execute(&mut self, step: &Step<'_>, at: EntryMoment) -> Outcome {
+    pub(crate) fn execute(&mut self, step: &Step<'_>, at: EntryMoment) -> Outcome {
         // A watch must not create its database, and `FlushAll` begins at the first one.
         let stays_here = step.db == 0 || matches!(step.op, Op::Watch { .. } | Op::FlushAll);
         let store = if stays_here { &mut *self } else { self.database_mut(step.db) };
@@ -114,13 +112,7 @@ impl Store {
     }
 
     /// A put of etcd's API. Without a value, only the lease changes.
-    pub(in crate::kv) fn put_for_etcd(
-        &mut self,
-        key: &[u8],
-        value: Option<&[u8]>,
-        stay: Stay,
-        at: Index,
-    ) {
+    pub(crate) fn put_for_etcd(&mut self, key: &[u8], value: Option<&[u8]>, stay: Stay, at: Index) {
         match value {
             Some(value) => self.put(key, value, stay, at),
             None => self.reschedule(key, stay, at),
@@ -129,12 +121,7 @@ impl Store {
     }
 
     /// Deletes a string, for etcd's API or with its lease. Returns whether it existed.
-    pub(in crate::kv) fn delete_string(
-        &mut self,
-        key: &[u8],
-        has_expired: bool,
-        at: Index,
-    ) -> bool {
+    pub(crate) fn delete_string(&mut self, key: &[u8], has_expired: bool, at: Index) -> bool {
         let existed = self.delete(key, at);
         match (existed, has_expired) {
             (true, true) => self.note_event(EventClass::Expired, "expired", key),

@@ -9,29 +9,29 @@
 //! library: name, code, number of functions 4; for each: name, flags 1, description? 1, description
 //! ```
 
-use crate::kv::Outcome;
-use crate::kv::entry::opcode::Opcode;
-use crate::util::codec::{Malformed, Reader, put_blob, put_list, put_option, put_u8, read_list};
-use crate::util::resp::{error_reply, put_bulk};
+use crate::Outcome;
+use crate::entry::opcode::Opcode;
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_list, put_option, put_u8, read_list};
+use raftkv_util::resp::{error_reply, put_bulk};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The code, names and descriptions of all libraries. A snapshot has them in one piece.
-pub(crate) const LIBRARIES_BYTES_MAX: usize = 4 * 1024 * 1024;
+pub const LIBRARIES_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The functions of all libraries. Each change indexes them anew.
-pub(crate) const FUNCTIONS_MAX: usize = 10_000;
+pub const FUNCTIONS_MAX: usize = 10_000;
 /// The longest name of a library or a function.
-pub(crate) const FUNCTION_NAME_BYTES_MAX: usize = 1024;
+pub const FUNCTION_NAME_BYTES_MAX: usize = 1024;
 
 /// A flag's place is its bit in [`Function::flags`]. `FUNCTION LIST` shows them in this order.
-pub(crate) const FUNCTION_FLAGS: [&str; 5] =
+pub const FUNCTION_FLAGS: [&str; 5] =
     ["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"];
 
 /// The longest entry: as many libraries as there may be, after its opcode, kind and count.
-pub(crate) const FUNCTIONS_CHANGE_BYTES_MAX: usize = LIBRARIES_BYTES_MAX + 6;
+pub const FUNCTIONS_CHANGE_BYTES_MAX: usize = LIBRARIES_BYTES_MAX + 6;
 
-pub(crate) const NO_LIBRARY: &str = "ERR Library not found";
+pub const NO_LIBRARY: &str = "ERR Library not found";
 
 /// The kinds of an entry after those of [`AddPolicy`].
 const DELETE: u8 = 3;
@@ -39,14 +39,14 @@ const LOAD: u8 = 4;
 const LOAD_REPLACE: u8 = 5;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Function {
+pub struct Function {
     pub name: String,
     pub flags: u8,
     pub description: Option<Vec<u8>>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Library {
+pub struct Library {
     pub name: String,
     /// With its first line.
     pub code: Vec<u8>,
@@ -69,7 +69,7 @@ pub enum AddPolicy {
 
 /// An entry that changes the libraries. Its outcome is the reply in RESP.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum FunctionsChange {
+pub enum FunctionsChange {
     /// `FUNCTION RESTORE`, and `FUNCTION FLUSH`, which adds none. All are added, or none.
     Add(AddPolicy, Vec<Rc<Library>>),
     /// `FUNCTION LOAD`, which replies with the name.
@@ -91,7 +91,7 @@ pub struct Functions {
 }
 
 /// Whether a library or a function may have this name.
-pub(crate) fn is_function_name(name: &[u8]) -> bool {
+pub fn is_function_name(name: &[u8]) -> bool {
     (1..=FUNCTION_NAME_BYTES_MAX).contains(&name.len())
         && name.iter().all(|byte| byte.is_ascii_alphanumeric() || *byte == b'_')
 }
@@ -194,7 +194,7 @@ impl FunctionsChange {
 }
 
 /// The error of a change that would exceed the limits.
-pub(crate) fn too_many_functions() -> String {
+pub fn too_many_functions() -> String {
     format!(
         "ERR all libraries together may have {LIBRARIES_BYTES_MAX} bytes and {FUNCTIONS_MAX} \
          functions; nothing was done"
@@ -207,7 +207,7 @@ impl Functions {
     }
 
     /// In the order of their names.
-    pub(crate) fn libraries(&self) -> impl ExactSizeIterator<Item = &Rc<Library>> {
+    pub fn libraries(&self) -> impl ExactSizeIterator<Item = &Rc<Library>> {
         self.libraries.values()
     }
 
@@ -217,17 +217,17 @@ impl Functions {
     }
 
     /// The function with this name in lower case.
-    pub(crate) fn find(&self, name: &str) -> Option<(&Rc<Library>, &Function)> {
+    pub fn find(&self, name: &str) -> Option<(&Rc<Library>, &Function)> {
         self.by_name.get(name).map(|(library, place)| (library, &library.functions[*place]))
     }
 
     /// Whether this very library is still loaded.
-    pub(crate) fn has(&self, library: &Rc<Library>) -> bool {
+    pub fn has(&self, library: &Rc<Library>) -> bool {
         self.libraries.get(&library.name).is_some_and(|it| Rc::ptr_eq(it, library))
     }
 
     /// 0 while there are none, so that older nodes have the same digest.
-    pub(in crate::kv) fn digest(&self) -> u64 {
+    pub(crate) fn digest(&self) -> u64 {
         self.digest
     }
 
@@ -236,7 +236,7 @@ impl Functions {
         self.bytes
     }
 
-    pub(in crate::kv) fn apply(&mut self, change: FunctionsChange) -> Outcome {
+    pub(crate) fn apply(&mut self, change: FunctionsChange) -> Outcome {
         let mut reply = b"+OK\r\n".to_vec();
         let changed = match change {
             FunctionsChange::Add(policy, libraries) => self.with(policy, libraries),
@@ -271,7 +271,7 @@ impl Functions {
     }
 
     /// The error is the reply, and names the later one of two that conflict.
-    pub(in crate::kv) fn of(
+    pub(crate) fn of(
         libraries: impl IntoIterator<Item = Rc<Library>>,
     ) -> Result<Functions, String> {
         let mut all = Functions::default();
@@ -299,11 +299,11 @@ impl Functions {
         Ok(all)
     }
 
-    pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_libraries(out, &self.libraries().cloned().collect::<Vec<_>>());
     }
 
-    pub(in crate::kv) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(bytes);
         let libraries = read_list(&mut reader, Library::read)?;
         reader.finish("libraries: bytes after their end")?;
@@ -314,8 +314,8 @@ impl Functions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{LEVEL_8, Loader, Machine};
-    use crate::raft::{Entry, Payload};
+    use crate::{LEVEL_8, Loader, Machine};
+    use raftkv_raft::{Entry, Payload};
 
     fn library(name: &str, function: &str, code_bytes: usize) -> Rc<Library> {
         let function = Function { name: function.into(), flags: 3, description: Some(b"d".into()) };

@@ -32,13 +32,13 @@ use super::{
     SettingChange, Settings, Stamp, USERS_LEVEL, Users, WriteOp, snapshot,
 };
 use super::{EntryKind, Envelope};
-use crate::kv::rules::{
+use crate::rules::{
     CLAIMED_DELIVERIES, COMPACTED_SESSIONS, COUNTED_TRANSACTIONS, DELIVERIES,
     ETCD_PUT_SPARES_COLLECTIONS, FOLLOWED_IMPORTS, FOLLOWING_SUSPENDS_EXPIRY, LOGGED_SETTINGS,
     NOTED_COPIES, ORDERED_DIGEST, SAVED_CREATIONS, SAVED_HISTORY, SETBACKS_AND_EXCLUSIVE_LOADS,
 };
-use crate::raft::{Entry, Index, Membership, Payload, Position};
-use crate::util::codec::Malformed;
+use raftkv_raft::{Entry, Index, Membership, Payload, Position};
+use raftkv_util::codec::Malformed;
 use std::rc::Rc;
 
 #[derive(Debug, Default)]
@@ -70,7 +70,7 @@ pub struct Machine {
 }
 
 /// How far an entry is applied.
-pub(crate) enum Progress {
+pub enum Progress {
     /// The same entry has to be applied again.
     Partly,
     Whole(Option<Executed>),
@@ -90,11 +90,7 @@ impl Machine {
     /// Applies only as much of the next entry as fits into a turn. Unless `is_answered`, nobody
     /// looks at the outcome, so it may lack its answer.
     #[inline]
-    pub(crate) fn apply_some(
-        &mut self,
-        entry: &Entry,
-        is_answered: bool,
-    ) -> Result<Progress, Malformed> {
+    pub fn apply_some(&mut self, entry: &Entry, is_answered: bool) -> Result<Progress, Malformed> {
         match &entry.payload {
             Payload::Command(bytes) if bytes.len() > super::redis::COPIED_WORDS_BYTES_MAX => {
                 self.store.long_entry = Some(bytes.clone());
@@ -184,7 +180,7 @@ impl Machine {
         }
         if self.store.is_flushed {
             self.store.is_flushed = false;
-            self.indexes.flush();
+            self.indexes.define(Default::default());
         }
         self.store.settle_creations(index);
         self.applied = index;
@@ -276,12 +272,12 @@ impl Machine {
 
     /// Whether an entry is partly applied that may leave gaps in the heap all over a collection.
     #[inline]
-    pub(crate) fn is_adding_elements(&self) -> bool {
+    pub fn is_adding_elements(&self) -> bool {
         self.resumer.is_adding_elements()
     }
 
     /// Saves work when the entry at this position is applied, and changes no result.
-    pub(crate) fn add_recording(&mut self, at: Position, it: Box<RecordedEntry>, bytes_max: usize) {
+    pub fn add_recording(&mut self, at: Position, it: Box<RecordedEntry>, bytes_max: usize) {
         self.resumer.recordings.add(at, it, bytes_max);
     }
 
@@ -292,23 +288,23 @@ impl Machine {
 
     /// Lowers that amount while the node has little memory.
     #[inline]
-    pub(crate) fn set_affordable_work(&mut self, work: u64) {
+    pub fn set_affordable_work(&mut self, work: u64) {
         self.resumer.affordable_work = work;
     }
 
     /// Sets how many bytes of old items running reads may keep beyond the size of the store.
-    pub(crate) fn limit_views(&mut self, bytes_max: usize) {
+    pub fn limit_views(&mut self, bytes_max: usize) {
         self.store.limit_views(bytes_max);
     }
 
     /// Asks for the reply to the transaction with this tag, in case it is too long for its outcome.
-    pub(crate) fn await_reply(&mut self, tag: u64) -> AwaitedReply {
+    pub fn await_reply(&mut self, tag: u64) -> AwaitedReply {
         self.resumer.await_reply(tag)
     }
 
     /// Begins to answer a range of etcd's, a transaction that only reads, or a request for the keys of a
     /// lease, from the present state.
-    pub(crate) fn begin_reply(&mut self, request: &Request) -> Result<Reply, EtcdError> {
+    pub fn begin_reply(&mut self, request: &Request) -> Result<Reply, EtcdError> {
         assert!(!self.is_applying(), "no reader sees a part of an entry");
         let store = &mut self.store;
         match request {
@@ -337,7 +333,7 @@ impl Machine {
         self.store.history_mut().start_after(index - u64::from(has_revisions));
     }
 
-    pub(crate) fn set_membership(&mut self, revision: Index, membership: Rc<Membership>) {
+    pub fn set_membership(&mut self, revision: Index, membership: Rc<Membership>) {
         self.store.set_agreed_level(membership.level);
         if membership.level < NOTED_COPIES {
             self.queues.forget_copies();
@@ -389,7 +385,7 @@ impl Machine {
     }
 
     /// The changes of this entry and earlier ones are too old for the long history.
-    pub(crate) fn shorten_history(&mut self, upto: Index) {
+    pub fn shorten_history(&mut self, upto: Index) {
         self.store.history_mut().shorten_upto(upto);
     }
 
@@ -595,38 +591,35 @@ impl Machine {
     }
 
     /// See [`Store::take_events`]. Those of an entry that is partly applied wait for its end.
-    pub(crate) fn take_events(&mut self, keeps_listening: bool) -> Option<Vec<KeyEvent>> {
+    pub fn take_events(&mut self, keeps_listening: bool) -> Option<Vec<KeyEvent>> {
         let must_wait = self.is_applying() && self.store.keeps_events();
         if must_wait { Some(Vec::new()) } else { self.store.take_events(keeps_listening) }
     }
 
     /// See [`Store::take_messages`].
-    pub(crate) fn take_messages(
-        &mut self,
-        keeps_listening: bool,
-    ) -> Option<Vec<super::LoggedMessage>> {
+    pub fn take_messages(&mut self, keeps_listening: bool) -> Option<Vec<super::LoggedMessage>> {
         let must_wait = self.is_applying() && self.store.keeps_messages();
         if must_wait { Some(Vec::new()) } else { self.store.take_messages(keeps_listening) }
     }
 
     /// Whether an entry has published something, or changed a stream, since the last call.
-    pub(crate) fn take_has_published(&mut self) -> bool {
+    pub fn take_has_published(&mut self) -> bool {
         self.store.take_has_published()
     }
 
     /// Ends a read of Redis, and frees what it has held over the next turns.
-    pub(crate) fn discard_run(&mut self, run: Run) {
+    pub fn discard_run(&mut self, run: Run) {
         self.store.discard_run(run);
     }
 
     /// See [`Store::evacuate`].
-    pub(crate) fn evacuate(&mut self, budget_bytes: &mut usize) -> bool {
+    pub fn evacuate(&mut self, budget_bytes: &mut usize) -> bool {
         // The history shares all values of an unfinished entry, and moving would copy them.
         self.store.evacuate(budget_bytes, !self.is_applying())
     }
 
     /// Begins a `KEYS` on the present state.
-    pub(crate) fn begin_listing(
+    pub fn begin_listing(
         &mut self,
         range: (super::redis::Db, &super::Range),
         bytes_max: usize,
@@ -636,7 +629,7 @@ impl Machine {
     }
 
     /// Frees a collection over the next turns, unless somebody shares it.
-    pub(crate) fn discard_collection(&mut self, collection: super::collections::Collection) {
+    pub fn discard_collection(&mut self, collection: super::collections::Collection) {
         self.store.discard_collection(collection);
     }
 
@@ -683,6 +676,7 @@ impl Machine {
     pub fn free_slowly(&mut self, old: Machine) {
         self.store.free_slowly(old.store);
         self.resumer.take_over(old.resumer);
+        #[cfg(feature = "server")]
         self.indexes.take_over(old.indexes);
     }
 
@@ -698,7 +692,7 @@ impl Machine {
     }
 
     /// Begins a snapshot with about `history_bytes_max` of the long history at most.
-    pub(crate) fn begin_snapshot_within(&mut self, history_bytes_max: usize) {
+    pub fn begin_snapshot_within(&mut self, history_bytes_max: usize) {
         assert!(!self.is_applying(), "no snapshot has a part of an entry");
         self.snapshot_history =
             HistorySaver::new(&self.store, self.membership.level, history_bytes_max)
@@ -730,7 +724,7 @@ impl Machine {
     }
 
     /// Whether a snapshot would have the history. Nodes below level 6 could not read it.
-    pub(crate) fn saves_history(&self) -> bool {
+    pub fn saves_history(&self) -> bool {
         self.history().is_long() && self.membership.level >= SAVED_HISTORY
     }
 
@@ -745,7 +739,7 @@ impl Machine {
         snapshot::size(self)
     }
 
-    pub(crate) fn is_taking_snapshot(&self) -> bool {
+    pub fn is_taking_snapshot(&self) -> bool {
         self.store.is_frozen()
     }
 
@@ -800,7 +794,7 @@ impl Machine {
     }
 
     #[inline]
-    pub(crate) fn queues(&self) -> &Queues {
+    pub fn queues(&self) -> &Queues {
         &self.queues
     }
 
@@ -831,11 +825,11 @@ impl Machine {
     }
 
     #[inline]
-    pub(crate) fn settings(&self) -> &Settings {
+    pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    pub(crate) fn functions(&self) -> &Functions {
+    pub fn functions(&self) -> &Functions {
         &self.functions
     }
 
@@ -851,7 +845,7 @@ impl Machine {
 
     /// [`Store::digest`] as of [`Machine::applied`]. Users and leases do not change while an entry is
     /// partly applied.
-    pub(crate) fn keys_digest(&self) -> u64 {
+    pub fn keys_digest(&self) -> u64 {
         self.digest().wrapping_sub(self.digest_without_keys())
     }
 
@@ -871,7 +865,7 @@ impl Machine {
 
     /// [`Store::next_expiry`] as of [`Machine::applied`].
     #[inline]
-    pub(crate) fn next_expiry(&self) -> Option<u64> {
+    pub fn next_expiry(&self) -> Option<u64> {
         self.resumer.next_expiry(&self.store)
     }
 
@@ -883,24 +877,24 @@ impl Machine {
     /// The number by which the store, its history and all clients know the entry with this log index.
     /// The two differ only after a restore or an import (`load.rs`).
     #[inline]
-    pub(crate) fn revision_of(&self, index: Index) -> Index {
+    pub fn revision_of(&self, index: Index) -> Index {
         index + self.loads.revision_offset
     }
 
     /// The revision of the newest entry that was applied, whether it has changed a key or not.
     #[inline]
-    pub(crate) fn applied_revision(&self) -> Index {
+    pub fn applied_revision(&self) -> Index {
         self.revision_of(self.applied)
     }
 
     /// Whether a restore or an import has begun and not finished.
-    pub(crate) fn is_incomplete(&self) -> bool {
+    pub fn is_incomplete(&self) -> bool {
         self.loads.is_incomplete()
     }
 
     /// Whether nothing expires, because an import follows its source (`load.rs`).
     #[inline]
-    pub(crate) fn is_expiry_suspended(&self) -> bool {
+    pub fn is_expiry_suspended(&self) -> bool {
         self.is_following()
             || (self.loads.has_following_tag()
                 && self.store.agreed_level() >= FOLLOWING_SUSPENDS_EXPIRY)
@@ -908,33 +902,33 @@ impl Machine {
 
     /// Whether the cluster is a read-only replica of a Redis (`bulk_load/following.rs`).
     #[inline]
-    pub(crate) fn is_following(&self) -> bool {
+    pub fn is_following(&self) -> bool {
         self.loads.active_import().is_some()
     }
 
     /// Whether an exclusive load keeps clients away from the keys (`load.rs`).
     #[inline]
-    pub(crate) fn is_loading_exclusively(&self) -> bool {
+    pub fn is_loading_exclusively(&self) -> bool {
         self.loads.is_exclusive
     }
 
     /// Whether apply refuses the writes of clients, because of such a load or an import that follows.
     #[inline]
-    pub(crate) fn has_one_writer(&self) -> bool {
+    pub fn has_one_writer(&self) -> bool {
         self.loads.has_one_writer()
     }
 
     #[inline]
-    pub(crate) fn refusal_by_load(&self, command: &Command<'_>) -> Option<Outcome> {
+    pub fn refusal_by_load(&self, command: &Command<'_>) -> Option<Outcome> {
         if self.has_one_writer() { self.loads.refusal_of(command) } else { None }
     }
 
-    pub(crate) fn last_import(&self) -> Option<&FollowState> {
+    pub fn last_import(&self) -> Option<&FollowState> {
         self.loads.import.as_ref()
     }
 
     /// Also ends the following, for a backup that begins another cluster.
-    pub(crate) fn forget_import(&mut self) {
+    pub fn forget_import(&mut self) {
         self.loads.forget_import(&mut self.sessions);
     }
 

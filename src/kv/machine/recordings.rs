@@ -6,16 +6,16 @@
 //! A builder has run within lower bounds than any entry has. A client's transaction has a budget for its
 //! undo, which a scratch does not count, so the leader executes that again.
 
-use crate::kv::entry::op::{Op, Ops};
-use crate::kv::redis::Bounds;
-use crate::kv::store::Recording;
-use crate::kv::{EntryMoment, Store};
-use crate::raft::Position;
+use crate::entry::op::{Op, Ops};
+use crate::redis::Bounds;
+use crate::store::Recording;
+use crate::{EntryMoment, Store};
+use raftkv_raft::Position;
 use std::collections::VecDeque;
 
 /// The execution of an entry on a scratch.
 #[derive(Debug)]
-pub(crate) struct RecordedEntry {
+pub struct RecordedEntry {
     pub recording: Recording,
     /// The time of the entry, in milliseconds of Unix time.
     pub now_ms: u64,
@@ -60,7 +60,7 @@ impl RecordedEntry {
 
 /// Those of a leader's unapplied entries, in their order.
 #[derive(Default)]
-pub(in crate::kv) struct Recordings {
+pub(crate) struct Recordings {
     /// Each with its bytes.
     waiting: VecDeque<(Position, usize, Box<RecordedEntry>)>,
     bytes: usize,

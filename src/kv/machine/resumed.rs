@@ -2,20 +2,20 @@
 //! Redis's commands, the removal of due keys, and shifts of the time.
 //!
 //! Between two slices the keys are in a state that no client may see. So
-//! [`crate::kv::Machine::is_applying`] holds all readers back, and the revision and the digest stay
+//! [`crate::Machine::is_applying`] holds all readers back, and the revision and the digest stay
 //! those of the entry before. Nothing of this is durable: after a crash, the entry is applied again from
 //! its beginning.
 
 use super::recordings::Recordings;
 use super::steps::Execution;
-use crate::kv::entry::op::{Op, Ops};
-use crate::kv::etcd::{DELETED_TOGETHER, Halt, Reply, Slice, TxnWriter, put_header};
-use crate::kv::lifetime::shift::{ShiftCursor, TimeShift};
-use crate::kv::store::Revisions;
-use crate::kv::{
+use crate::entry::op::{Op, Ops};
+use crate::etcd::{DELETED_TOGETHER, Halt, Reply, Slice, TxnWriter, put_header};
+use crate::lifetime::shift::{ShiftCursor, TimeShift};
+use crate::store::Revisions;
+use crate::{
     EndedLeases, EntryMoment, EtcdTxn, Key, Lease, LeaseChange, Outcome, Refusal, Stamp, Store,
 };
-use crate::raft::Index;
+use raftkv_raft::Index;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,12 +26,12 @@ const ENTRY_WORK_PER_TURN: u64 = 2_000_000;
 
 /// The longest answer that a leader puts into the outcome of a transaction, and the most work for it. A
 /// longer one is read by the node of its client.
-pub(crate) const SHORT_ANSWER_BYTES_MAX: usize = 64 * 1024;
+pub const SHORT_ANSWER_BYTES_MAX: usize = 64 * 1024;
 const SHORT_ANSWER_WORK: u64 = 128 * 1024;
 
 /// Receives the reply to a transaction when this node applies it. Dropping it withdraws the wish.
 #[derive(Default)]
-pub(crate) struct AwaitedReply(Rc<Cell<Option<Reply>>>);
+pub struct AwaitedReply(Rc<Cell<Option<Reply>>>);
 
 impl AwaitedReply {
     pub fn take(&self) -> Option<Reply> {
@@ -58,7 +58,7 @@ enum Task {
 
 /// The commands that may take several turns.
 #[derive(Clone, Copy)]
-pub(in crate::kv) enum Resumable<'a> {
+pub(crate) enum Resumable<'a> {
     Txn(EtcdTxn<'a>),
     EndLeases(EndedLeases<'a>),
     /// With the time of the log, and whether a session will remember the outcome.
@@ -68,7 +68,7 @@ pub(in crate::kv) enum Resumable<'a> {
     ShiftTime(TimeShift),
 }
 
-pub(in crate::kv) struct Resumer {
+pub(crate) struct Resumer {
     unfinished: Option<Unfinished>,
     /// By the tag of their transaction. Tags rise.
     awaited: BTreeMap<u64, Weak<Cell<Option<Reply>>>>,

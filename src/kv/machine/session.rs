@@ -4,9 +4,9 @@
 //! A session has one request outstanding at a time, so one answer per session is enough. Sessions are
 //! forgotten in log order, the least recently used first, so that every node forgets the same ones.
 
-use crate::kv::{Outcome, Refusal, RequestId};
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader, put_option, put_u32, put_u64};
+use crate::{Outcome, Refusal, RequestId};
+use raftkv_raft::Index;
+use raftkv_util::codec::{Malformed, Reader, put_option, put_u32, put_u64};
 use std::collections::BTreeMap;
 
 /// How many sessions every node remembers. At the limit, opening one forgets the least recently used
@@ -61,7 +61,7 @@ impl Sessions {
     }
 
     /// The entry with this index counts as a use of the session.
-    pub(in crate::kv) fn touch(&mut self, id: u64, index: Index) {
+    pub(crate) fn touch(&mut self, id: u64, index: Index) {
         if let Some(session) = self.by_id.get_mut(&id) {
             self.by_use.remove(&session.used_at);
             self.by_use.insert(index, id);
@@ -69,7 +69,7 @@ impl Sessions {
         }
     }
 
-    pub(in crate::kv) fn close(&mut self, id: u64) {
+    pub(crate) fn close(&mut self, id: u64) {
         if let Some(session) = self.by_id.remove(&id) {
             self.by_use.remove(&session.used_at);
         }
@@ -104,7 +104,7 @@ impl Sessions {
     /// Forgets the outcomes up to this log index that have the old value of a string. A compaction gives
     /// those up, and no later backup may have them. The replies of commands and transactions stay: they
     /// may hold the only copy of a popped job.
-    pub(in crate::kv) fn forget_values(&mut self, upto: Index) {
+    pub(crate) fn forget_values(&mut self, upto: Index) {
         let all = self.by_id.values_mut().filter_map(|session| session.executed.as_mut());
         let has_old_value =
             |it: &Executed| matches!(it.outcome, Outcome::Changed { old: Some(_), .. });
@@ -114,7 +114,7 @@ impl Sessions {
     }
 
     /// For a snapshot.
-    pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_u32(out, self.by_id.len() as u32);
         for (id, session) in &self.by_id {
             put_u64(out, *id);
@@ -127,7 +127,7 @@ impl Sessions {
         }
     }
 
-    pub(in crate::kv) fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let mut sessions = Sessions::default();
         let count = reader.u32("number of sessions")?;
         if count as usize > SESSIONS_MAX {

@@ -7,13 +7,13 @@
 //! a change: setting 1, is a removal? 1, value 8, node 8, flag 8
 //! ```
 
-use crate::kv::EvictionPolicy;
-use crate::kv::entry::opcode::Opcode;
-use crate::util::codec::{Malformed, Reader, put_bool, put_sized, put_u8, put_u64};
+use crate::EvictionPolicy;
+use crate::entry::opcode::Opcode;
+use raftkv_util::codec::{Malformed, Reader, put_bool, put_sized, put_u8, put_u64};
 
 /// The numbers are part of the log's format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ClusterSetting {
+pub enum ClusterSetting {
     /// In bytes; 0: the store's limit follows from the memory limit.
     MaxMemory = 0,
     /// A place in [`EvictionPolicy::ALL`].
@@ -42,7 +42,7 @@ impl ClusterSetting {
 
 /// A value that takes the place of the nodes' flags.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Override {
+pub struct Override {
     pub setting: ClusterSetting,
     pub value: u64,
     /// The number of the node that took the command, and the value of its flag then. They show later
@@ -52,7 +52,7 @@ pub(crate) struct Override {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SettingChange {
+pub enum SettingChange {
     Set(Override),
     /// Has no effect if another value was set meanwhile.
     Remove(Override),
@@ -100,7 +100,7 @@ impl SettingChange {
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Settings([Option<Override>; ClusterSetting::ALL.len()]);
+pub struct Settings([Option<Override>; ClusterSetting::ALL.len()]);
 
 impl Settings {
     #[inline]
@@ -118,7 +118,7 @@ impl Settings {
         self
     }
 
-    pub(in crate::kv) fn apply(&mut self, changes: &[SettingChange]) {
+    pub(crate) fn apply(&mut self, changes: &[SettingChange]) {
         for change in changes {
             match *change {
                 SettingChange::Set(it) => self.0[it.setting as usize] = Some(it),
@@ -129,16 +129,16 @@ impl Settings {
         }
     }
 
-    pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_sized(out, |out| self.overrides().for_each(|it| SettingChange::Set(it).encode(out)));
     }
 
-    pub(in crate::kv) fn encoded_bytes(&self) -> usize {
+    pub(crate) fn encoded_bytes(&self) -> usize {
         size_of::<u32>() + self.overrides().count() * SettingChange::BYTES
     }
 
     /// `changes` come without their length.
-    pub(in crate::kv) fn decode(changes: &[u8]) -> Result<Self, Malformed> {
+    pub(crate) fn decode(changes: &[u8]) -> Result<Self, Malformed> {
         let mut settings = Settings::default();
         settings.apply(&SettingChange::decode_all(changes)?);
         Ok(settings)

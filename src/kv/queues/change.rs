@@ -2,15 +2,15 @@
 
 use super::rules::PATTERN_BYTES_MAX;
 use super::{HeldPop, Holder, Protected};
-use crate::kv::entry::opcode::Opcode;
-use crate::kv::{Outcome, parse_integer};
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_list, put_u64, read_list};
-use crate::util::resp::{put_array, put_integer};
+use crate::entry::opcode::Opcode;
+use crate::{Outcome, parse_integer};
+use raftkv_raft::Index;
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_bool, put_list, put_u64, read_list};
+use raftkv_util::resp::{put_array, put_integer};
 use std::collections::BTreeSet;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum QueuesChange {
+pub enum QueuesChange {
     Protect(Vec<Protected>),
     /// The holds of these queues stay until they are settled.
     Unprotect(Vec<Protected>),

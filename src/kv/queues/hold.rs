@@ -2,18 +2,18 @@
 
 use super::jobs::{self, Job, Recorder};
 use super::{Marks, execute, level_13};
-use crate::kv::collections::Type;
-use crate::kv::redis::{Db, Invocation, put_db, read_db};
-use crate::kv::{EntryMoment, Store};
-use crate::raft::{Index, NodeId};
-use crate::util::codec::{
+use crate::collections::Type;
+use crate::redis::{Db, Invocation, put_db, read_db};
+use crate::{EntryMoment, Store};
+use raftkv_raft::{Index, NodeId};
+use raftkv_util::codec::{
     Malformed, Reader, put_blob, put_list, put_option, put_sized, put_u8, put_u64, read_list,
 };
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
 /// One pop of one connection.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Holder {
+pub struct Holder {
     pub node: NodeId,
     /// The node never uses it for another connection, in this process or a later one.
     pub connection: u64,
@@ -94,7 +94,7 @@ impl Place {
 
 /// Whether a command of this name takes elements from a queue.
 #[inline]
-pub(crate) fn is_pop(name: &str) -> bool {
+pub fn is_pop(name: &str) -> bool {
     let name = name.strip_prefix('b').unwrap_or(name);
     matches!(
         name,
@@ -109,7 +109,7 @@ pub(super) fn moved_to<'a>(pop: &Invocation<'a>) -> Option<&'a [u8]> {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct HeldPop {
+pub struct HeldPop {
     pub holder: Holder,
     /// Of the pop's entry.
     pub index: Index,
@@ -269,7 +269,7 @@ impl HeldPop {
     }
 
     /// With its length in front.
-    pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_sized(out, |out| {
             self.holder.encode(out);
             put_u64(out, self.index);

@@ -2,10 +2,10 @@
 //!
 //! From feature level 9 on, these names decide what entries do. So a change needs a new level.
 
-use crate::kv::FeatureLevel;
-use crate::kv::collections::Type;
-use crate::kv::redis::{Db, Invocation};
-use crate::kv::rules::RQ_JOB_STATUS;
+use crate::FeatureLevel;
+use crate::collections::Type;
+use crate::redis::{Db, Invocation};
+use crate::rules::RQ_JOB_STATUS;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const CELERY_TAG: &[u8] = b"\"delivery_tag\"";

@@ -2,8 +2,8 @@
 //! what those entries do, so it never changes.
 
 use super::jobs::{self, RQ_JOB, RQ_QUEUE, contains, position_of};
-use crate::kv::Store;
-use crate::kv::collections::Type;
+use crate::Store;
+use crate::collections::Type;
 
 const RESQUE_QUEUE: &[u8] = b"resque:queue:";
 const QUEUE_IN_NAMESPACE: &[u8] = b":queue:";

@@ -9,9 +9,9 @@ use super::hold::moved_to;
 use super::jobs::{RQ_QUEUE, contains, position_of};
 use super::marks::Marks;
 use super::parking::PARKED_PREFIX;
-use crate::kv::Store;
-use crate::kv::collections::Type;
-use crate::kv::redis::{Db, Invocation};
+use crate::Store;
+use crate::collections::Type;
+use crate::redis::{Db, Invocation};
 
 const RESQUE_QUEUE: &[u8] = b"resque:queue:";
 const QUEUE_IN_NAMESPACE: &[u8] = b":queue:";
@@ -20,11 +20,11 @@ const HUEY_SCHEDULE: &[u8] = b"huey.schedule.";
 /// A worker of RQ with one queue moves its job to the list with this suffix.
 const RQ_INTERMEDIATE: &[u8] = b":intermediate";
 /// Celery declares a set with this prefix for each exchange, which has the name of its queue.
-pub(crate) const CELERY_BINDINGS: &[u8] = b"_kombu.binding.";
+pub const CELERY_BINDINGS: &[u8] = b"_kombu.binding.";
 /// Celery's workers also pop from the lists of further priorities, whose names have these bytes.
 const CELERY_PRIORITY: &[u8] = b"\x06\x16";
 /// The names of the other libraries' queues begin like this, unless they have a namespace.
-pub(crate) const KNOWN_QUEUE_PREFIXES: [&[u8]; 7] =
+pub const KNOWN_QUEUE_PREFIXES: [&[u8]; 7] =
     [b"queue:", b"schedule", b"retry", RQ_QUEUE, RESQUE_QUEUE, HUEY_QUEUE, HUEY_SCHEDULE];
 
 const RESQUE: Marks<'static> = Marks(b"\"class\" \"args\"\n");
@@ -80,7 +80,7 @@ fn marks_of_key(store: &Store, db: Db, command: &str, key: &[u8]) -> Option<Mark
 }
 
 /// What makes the elements of this pop jobs. `None`: no library's worker pops like this.
-pub(crate) fn marks_of_pop(store: &Store, db: Db, pop: &Invocation<'_>) -> Option<Marks<'static>> {
+pub fn marks_of_pop(store: &Store, db: Db, pop: &Invocation<'_>) -> Option<Marks<'static>> {
     let (command, mut keys) = (pop.row.signature.name, pop.keys());
     // A move loses nothing. But RQ fails the jobs that stay in its intermediate list.
     if let Some(destination) = moved_to(pop) {
@@ -92,7 +92,7 @@ pub(crate) fn marks_of_pop(store: &Store, db: Db, pop: &Invocation<'_>) -> Optio
 }
 
 /// Likewise for the only key of a script, with which a scheduler may take due jobs.
-pub(crate) fn marks_of_schedule(key: &[u8]) -> Option<Marks<'static>> {
+pub fn marks_of_schedule(key: &[u8]) -> Option<Marks<'static>> {
     if has_prefix(key, HUEY_SCHEDULE) {
         return Some(Marks::ANY);
     }
@@ -117,7 +117,7 @@ fn ask_oldest(store: &Store, key: &[u8], ask: impl FnOnce(Type, &[u8]) -> bool) 
 }
 
 /// Whether the key has such jobs now. `store` is its database.
-pub(crate) fn has_known_jobs(store: &Store, key: &[u8]) -> bool {
+pub fn has_known_jobs(store: &Store, key: &[u8]) -> bool {
     ask_oldest(store, key, |key_type, element| {
         let of_type = match key_type {
             Type::List => [Some(SIDEKIQ_OR_CELERY), marks_in_namespace(store, key)],
@@ -133,7 +133,7 @@ fn is_empty_or_has_jobs(store: &Store, db: Db, key: &[u8]) -> bool {
 
 /// Whether a pop may be that of a library's worker, and so needs a holder. Other pops are spared the
 /// cost. This node's state may be behind, so an empty queue counts if its name fits.
-pub(crate) fn may_pop_known_job(
+pub fn may_pop_known_job(
     store: &Store,
     db: Db,
     command: &str,
@@ -154,6 +154,6 @@ pub(crate) fn may_pop_known_job(
 }
 
 /// Likewise for a script.
-pub(crate) fn may_be_known_schedule(store: &Store, db: Db, key: &[u8]) -> bool {
+pub fn may_be_known_schedule(store: &Store, db: Db, key: &[u8]) -> bool {
     marks_of_schedule(key).is_some() && is_empty_or_has_jobs(store, db, key)
 }

@@ -1,14 +1,14 @@
 //! How an entry says which of the elements that it pops are jobs. Part of the log's format.
 
 use super::jobs::contains;
-use crate::util::codec::Malformed;
+use raftkv_util::codec::Malformed;
 
 /// Apply searches the elements once for each mark.
 const MARKS_BYTES_MAX: usize = 256;
 
 /// Lines of words. An element is a job if it contains all words of any line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Marks<'a>(pub(super) &'a [u8]);
+pub struct Marks<'a>(pub(super) &'a [u8]);
 
 impl<'a> Marks<'a> {
     /// No element is a job.
@@ -16,7 +16,7 @@ impl<'a> Marks<'a> {
     /// Every element is a job.
     pub const ANY: Marks<'static> = Marks(b"\n");
 
-    pub(in crate::kv) fn check(bytes: &'a [u8]) -> Result<(), Malformed> {
+    pub(crate) fn check(bytes: &'a [u8]) -> Result<(), Malformed> {
         if bytes.len() <= MARKS_BYTES_MAX { Ok(()) } else { Err(Malformed("marks of a job")) }
     }
 

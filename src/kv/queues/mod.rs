@@ -21,34 +21,34 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use change::QueuesChange;
-pub(crate) use hold::{HeldPop, Holder, is_pop};
-pub(crate) use libraries::{
+pub use change::QueuesChange;
+pub use hold::{HeldPop, Holder, is_pop};
+pub use libraries::{
     CELERY_BINDINGS, KNOWN_QUEUE_PREFIXES, has_known_jobs, marks_of_pop, marks_of_schedule,
     may_be_known_schedule, may_pop_known_job,
 };
-pub(crate) use marks::Marks;
-pub(crate) use parking::{PARKED_PREFIX, parked_elements, parked_queues};
-pub(crate) use rules::{Confirmation, Protected};
+pub use marks::Marks;
+pub use parking::{PARKED_PREFIX, parked_elements, parked_queues};
+pub use rules::{Confirmation, Protected};
 
 use super::entry::op::{Op, Ops, Report, Step};
 use super::redis::{Db, Invocation, row_named};
 use super::{EntryMoment, FeatureLevel, Outcome, Store, glob, parse_integer};
-use crate::kv::rules::{CELERY_IN_ANY_LIST, KNOWN_JOBS, MARKED_JOBS, NOTED_COPIES, RECORDED_JOBS};
-use crate::raft::{Index, NodeId};
-use crate::util::codec::{Malformed, Reader, put_list, put_sized, put_u8, put_u64, read_list};
-use crate::util::resp::{error_reply, put_integer};
-use crate::util::sorting;
-use crate::util::vec_map::VecMap;
+use crate::rules::{CELERY_IN_ANY_LIST, KNOWN_JOBS, MARKED_JOBS, NOTED_COPIES, RECORDED_JOBS};
 use deliveries::{Deliveries, key_hash};
 use jobs::{JobId, Recorder};
+use raftkv_raft::{Index, NodeId};
+use raftkv_util::codec::{Malformed, Reader, put_list, put_sized, put_u8, put_u64, read_list};
+use raftkv_util::resp::{error_reply, put_integer};
+use raftkv_util::sorting;
+use raftkv_util::vec_map::VecMap;
 use records::WaitingCopy;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Each pop compares its keys with all patterns.
-pub(crate) const PROTECTED_PATTERNS_MAX: usize = 256;
+pub const PROTECTED_PATTERNS_MAX: usize = 256;
 /// An element that returns for this many times is parked instead, because it may be what ends its
 /// workers.
 const RETURNS_MAX: u8 = 10;
@@ -56,7 +56,7 @@ const RETURNS_MAX: u8 = 10;
 const COUNTED_ELEMENTS_MAX: usize = 10_000;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Queues {
+pub struct Queues {
     patterns: VecMap<Vec<u8>, Confirmation>,
     holds: BTreeMap<Holder, Rc<HeldPop>>,
     /// The same, by [`key_hash`].

@@ -1,18 +1,18 @@
 //! Elements that have returned too often wait in a key of their own, until a person puts them back.
 
 use super::execute;
-use crate::kv::collections::Type;
-use crate::kv::redis::Db;
-use crate::kv::{EntryMoment, Store, glob};
+use crate::collections::Type;
+use crate::redis::Db;
+use crate::{EntryMoment, Store, glob};
 
 /// The parked elements of a queue are in the key with this prefix, in the same database.
-pub(crate) const PARKED_PREFIX: &[u8] = b"raftkv:parked:";
+pub const PARKED_PREFIX: &[u8] = b"raftkv:parked:";
 /// One entry puts back so many elements, and about so many bytes.
 const UNPARKED_ELEMENTS_MAX: usize = 4096;
 const UNPARKED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Each queue that has parked elements, with their number.
-pub(crate) fn parked_queues(store: &Store) -> impl Iterator<Item = (Db, &[u8], usize)> {
+pub fn parked_queues(store: &Store) -> impl Iterator<Item = (Db, &[u8], usize)> {
     store.databases().flat_map(|(db, store)| {
         let keys = store.keys_of_all_types(PARKED_PREFIX, None).map(|(key, _)| key);
         keys.take_while(|key| key.starts_with(PARKED_PREFIX)).filter_map(move |key| {
@@ -21,7 +21,7 @@ pub(crate) fn parked_queues(store: &Store) -> impl Iterator<Item = (Db, &[u8], u
     })
 }
 
-pub(crate) fn parked_elements(store: &Store) -> usize {
+pub fn parked_elements(store: &Store) -> usize {
     parked_queues(store).map(|(_, _, elements)| elements).sum()
 }
 

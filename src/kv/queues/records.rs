@@ -4,12 +4,12 @@
 use super::hold::Place;
 use super::jobs::{self, JobId};
 use super::{COUNTED_ELEMENTS_MAX, HeldPop, Holder, Queues};
-use crate::kv::collections::Type;
-use crate::kv::entry::op::Op;
-use crate::kv::redis::{Db, Invocation, level_of_db, put_db, read_db};
-use crate::kv::{Command, EntryMoment, Envelope, FeatureLevel, LEVEL_9, LEVEL_12, Store};
-use crate::raft::Entry;
-use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
+use crate::collections::Type;
+use crate::entry::op::Op;
+use crate::redis::{Db, Invocation, level_of_db, put_db, read_db};
+use crate::{Command, EntryMoment, Envelope, FeatureLevel, LEVEL_9, LEVEL_12, Store};
+use raftkv_raft::Entry;
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 
 /// A returned job lies at the end that workers take from, behind those that have returned later. So many
 /// elements are searched for it.
@@ -91,7 +91,7 @@ impl Queues {
 
     /// Whether an unapplied entry may take back a copy, and so change a key that it does not name. No
     /// unapplied entry before it may return a job.
-    pub(crate) fn may_take_back(&self, entry: &Entry) -> bool {
+    pub fn may_take_back(&self, entry: &Entry) -> bool {
         let mut takes_back = false;
         if !self.copies.is_empty()
             && let Ok(Command::Write { op, .. }) =
@@ -123,12 +123,12 @@ impl Queues {
     }
 
     /// Nodes below feature level 9 cannot read them.
-    pub(in crate::kv) fn forget_copies(&mut self) {
+    pub(crate) fn forget_copies(&mut self) {
         self.copies.clear();
     }
 
     /// The level falls only once these databases are empty, so their copies are gone already.
-    pub(in crate::kv) fn forget_copies_above(&mut self, level: FeatureLevel) {
+    pub(crate) fn forget_copies_above(&mut self, level: FeatureLevel) {
         self.copies.retain(|_, copy| level_of_db(copy.db) <= level);
     }
 }

@@ -1,6 +1,6 @@
 //! Which queues are protected, and what confirms a delivery from them.
 
-use crate::util::codec::{Malformed, Reader, put_blob, put_u8};
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_u8};
 
 /// Matching takes the length of a pattern times that of a key.
 pub(super) const PATTERN_BYTES_MAX: usize = 256;
@@ -8,7 +8,7 @@ pub(super) const PATTERN_BYTES_MAX: usize = 256;
 pub(super) const CELERY_PRIORITIES: &[u8] = b"celery\x06\x16*";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Confirmation {
+pub enum Confirmation {
     /// Also an orderly close, or a connection that lasts.
     Delivered = 1,
     /// Only the next pop of the same connection.
@@ -26,7 +26,7 @@ impl Confirmation {
 
 /// The keys that match a pattern, in every database.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Protected {
+pub struct Protected {
     pub pattern: Vec<u8>,
     pub rule: Confirmation,
 }

@@ -1,10 +1,8 @@
 use super::*;
-use crate::kv::redis::{RedisOp, Writing, row_named};
-use crate::kv::{
-    Command, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_12, LEVEL_13, Loader, Machine, WriteOp,
-};
-use crate::raft::{Entry, Membership, Payload};
-use crate::util::resp::Version;
+use crate::redis::{RedisOp, Writing, row_named};
+use crate::{Command, LEVEL_8, LEVEL_9, LEVEL_10, LEVEL_12, LEVEL_13, Loader, Machine, WriteOp};
+use raftkv_raft::{Entry, Membership, Payload};
+use raftkv_util::resp::Version;
 
 fn apply(machine: &mut Machine, command: Vec<u8>) -> String {
     let (index, payload) = (machine.applied() + 1, Payload::Command(command.into()));

@@ -1,21 +1,21 @@
 //! The arguments of a command as its handler reads them, and Redis's errors for wrong ones.
 
-use crate::kv::parse_integer;
+use crate::parse_integer;
 use std::borrow::Cow;
 use std::ops::Deref;
 
-pub(crate) const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of range";
-pub(crate) const SYNTAX_ERROR: &str = "ERR syntax error";
+pub const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of range";
+pub const SYNTAX_ERROR: &str = "ERR syntax error";
 
 /// How much of an unknown command the error repeats, in bytes (as in Redis).
-pub(crate) const SHOWN_BYTES_MAX: usize = 128;
+pub const SHOWN_BYTES_MAX: usize = 128;
 
 /// No option has a longer name.
 const KEYWORD_BYTES: usize = 24;
 
 /// The arguments that the handler has not read yet.
 #[derive(Debug)]
-pub(crate) struct Args<'a> {
+pub struct Args<'a> {
     /// The name of the command, for errors.
     pub name: &'static str,
     rest: &'a [&'a [u8]],
@@ -90,7 +90,7 @@ impl<'a> Args<'a> {
 }
 
 /// An argument in lower case, without an allocation. One that is too long for a keyword is empty.
-pub(crate) struct Keyword {
+pub struct Keyword {
     bytes: [u8; KEYWORD_BYTES],
     length: usize,
 }
@@ -113,18 +113,18 @@ impl Deref for Keyword {
     }
 }
 
-pub(crate) fn integer(bytes: &[u8]) -> Result<i64, String> {
+pub fn integer(bytes: &[u8]) -> Result<i64, String> {
     parse_integer(bytes).ok_or_else(|| NOT_AN_INTEGER.to_owned())
 }
 
-pub(crate) fn syntax_error() -> String {
+pub fn syntax_error() -> String {
     SYNTAX_ERROR.to_owned()
 }
 
-pub(crate) fn wrong_number(name: &str) -> String {
+pub fn wrong_number(name: &str) -> String {
     format!("ERR wrong number of arguments for '{name}' command")
 }
 
-pub(crate) fn start_of(bytes: &[u8], bytes_max: usize) -> Cow<'_, str> {
+pub fn start_of(bytes: &[u8], bytes_max: usize) -> Cow<'_, str> {
     String::from_utf8_lossy(&bytes[..bytes.len().min(bytes_max)])
 }

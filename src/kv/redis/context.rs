@@ -6,15 +6,15 @@
 use super::plain_context::PlainContext;
 use super::results::{member_bytes, scored_bytes, share_of_allowance};
 use super::{Db, Invocation, WRONG_TYPE};
-use crate::kv::collections::{Collection, Layout, Type};
-use crate::kv::costs::units::BYTES_PER_WORK;
-use crate::kv::rules::{
+use crate::collections::{Collection, Layout, Type};
+use crate::costs::units::BYTES_PER_WORK;
+use crate::rules::{
     COPIED_REST, COUNTED_OPERANDS, COUNTED_RESULTS, GROUPS_KEEP_VERSION, REPLY_BEFORE_REMOVAL,
     SWEPT_RANGES,
 };
-use crate::kv::store::{Data, EventClass, Stored};
-use crate::kv::{BUFFER_BYTES_MIN, Key, Stay};
-use crate::util::resp;
+use crate::store::{Data, EventClass, Stored};
+use crate::{BUFFER_BYTES_MIN, Key, Stay};
+use raftkv_util::resp;
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::ops::{Deref, DerefMut, Range};

@@ -3,28 +3,28 @@
 //! A store takes any number below [`DATABASES`]. Each node's setting `databases` says which of them its
 //! clients may name, so the result of an entry does not depend on it.
 
-use crate::kv::{FeatureLevel, LEVEL_13};
-use crate::util::codec::{Malformed, Reader, put_u8, put_u16};
+use crate::{FeatureLevel, LEVEL_13};
+use raftkv_util::codec::{Malformed, Reader, put_u8, put_u16};
 
 /// The number of a database.
 pub type Db = u16;
 /// The most that `databases` may be.
-pub(crate) const DATABASES: usize = 4096;
+pub const DATABASES: usize = 4096;
 /// The default of `databases`, and all that there are below feature level 13.
-pub(crate) const USUAL_DATABASES: usize = 16;
-pub(crate) const DB_OUT_OF_RANGE: &str = "ERR DB index is out of range";
+pub const USUAL_DATABASES: usize = 16;
+pub const DB_OUT_OF_RANGE: &str = "ERR DB index is out of range";
 
 /// A lower number takes one byte. From this one on, this byte comes first, and then two with the number.
 const LONG_DB: u8 = u8::MAX;
 
 /// The feature level that an entry needs in order to name this database, or 0.
 #[inline]
-pub(crate) fn level_of_db(db: Db) -> FeatureLevel {
+pub fn level_of_db(db: Db) -> FeatureLevel {
     if usize::from(db) < USUAL_DATABASES { 0 } else { LEVEL_13 }
 }
 
 #[inline]
-pub(crate) fn put_db(out: &mut Vec<u8>, db: Db) {
+pub fn put_db(out: &mut Vec<u8>, db: Db) {
     put_u8(out, db.min(LONG_DB.into()) as u8);
     if db >= LONG_DB.into() {
         put_u16(out, db);
@@ -32,7 +32,7 @@ pub(crate) fn put_db(out: &mut Vec<u8>, db: Db) {
 }
 
 #[inline]
-pub(crate) fn read_db(reader: &mut Reader<'_>) -> Result<Db, Malformed> {
+pub fn read_db(reader: &mut Reader<'_>) -> Result<Db, Malformed> {
     match reader.u8("database")? {
         LONG_DB => Some(reader.u16("database")?)
             .filter(|db| (LONG_DB.into()..DATABASES as Db).contains(db))
@@ -42,7 +42,7 @@ pub(crate) fn read_db(reader: &mut Reader<'_>) -> Result<Db, Malformed> {
 }
 
 /// The name of a key that also says its database.
-pub(crate) fn with_db(db: Db, key: &[u8]) -> Vec<u8> {
+pub fn with_db(db: Db, key: &[u8]) -> Vec<u8> {
     let mut name = Vec::with_capacity(1 + key.len());
     put_db(&mut name, db);
     name.extend_from_slice(key);
@@ -50,14 +50,14 @@ pub(crate) fn with_db(db: Db, key: &[u8]) -> Vec<u8> {
 }
 
 /// The reverse of [`with_db`].
-pub(crate) fn split_db(name: &[u8]) -> (Db, &[u8]) {
+pub fn split_db(name: &[u8]) -> (Db, &[u8]) {
     let mut reader = Reader::new(name);
     (read_db(&mut reader).expect("the name begins with its database"), reader.rest())
 }
 
 /// A value for each database up to the highest one that was used.
 #[derive(Debug, Default)]
-pub(crate) struct ByDb<T>(Vec<T>);
+pub struct ByDb<T>(Vec<T>);
 
 impl<T: Default> ByDb<T> {
     #[inline]

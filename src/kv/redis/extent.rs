@@ -6,7 +6,7 @@
 
 use super::Invocation;
 use super::parts::byte_range;
-use crate::kv::parse_integer;
+use crate::parse_integer;
 
 /// Gets the number of a collection's elements, or of a string's bytes, and returns how many of them the
 /// reply has. `None`: it may have all.

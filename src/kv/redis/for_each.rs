@@ -6,8 +6,8 @@ use super::args::Args;
 use super::context::{Context, Done, Replied};
 use super::plain::{Keys, PlainDone, Stop};
 use super::plain_context::PlainContext;
-use crate::kv::collections::{Collection, Type};
-use crate::kv::store::ShortEdit;
+use crate::collections::{Collection, Type};
+use crate::store::ShortEdit;
 
 pub(super) struct ForEach {
     pub key_type: Type,

@@ -5,7 +5,7 @@
 const SLOTS: usize = 1024;
 
 /// It uses linear probing.
-pub(crate) struct NameIndex<T: 'static> {
+pub struct NameIndex<T: 'static> {
     slots: [Option<(&'static [u8], &'static T)>; SLOTS],
     count: usize,
 }

@@ -6,14 +6,14 @@
 use super::row::{Growth, NewExpiry, Undo};
 use super::signature::Flag;
 use super::{Db, Reading, RedisOp, Row, Sees, Writing, commands, extent};
-use crate::kv::collections::{Collection, Type};
-use crate::kv::rules::MARKED_JOBS;
-use crate::kv::{
+use crate::collections::{Collection, Type};
+use crate::rules::MARKED_JOBS;
+use crate::{
     COLLECTIONS_LEVEL, Command, FeatureLevel, Holder, ITEM_BYTES, LEVEL_8, LEVEL_10, LEVEL_12,
     LEVEL_13, Marks, NEVER_MS, NEWEST_LEVEL, ReadOp, Store, Times, UsedKey, is_pop, parse_integer,
 };
-use crate::util::codec::{Malformed, Reader, put_blob, put_sized, put_u8, put_u32, put_u64};
-use crate::util::resp::Version;
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_sized, put_u8, put_u32, put_u64};
+use raftkv_util::resp::Version;
 
 /// What a command may add besides its key and its words: an expiry time, and the head of a collection.
 const COMMAND_GROWTH_BYTES: usize = 216;
@@ -33,7 +33,7 @@ const AWAITS_CLAIM: u8 = 128;
 
 /// A command, with everything besides the state that its result depends on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Invocation<'a> {
+pub struct Invocation<'a> {
     /// The row of the first word.
     pub row: &'static Row,
     /// The lowest feature level whose nodes execute it. It is at least that of the row.
@@ -54,7 +54,7 @@ pub(crate) struct Invocation<'a> {
     pub is_delivery: bool,
     /// That is another node, which has to claim the delivery before it sends the reply.
     pub awaits_claim: bool,
-    /// The name in lower case and the arguments, as [`crate::kv::Blobs`]. Only the command itself
+    /// The name in lower case and the arguments, as [`crate::Blobs`]. Only the command itself
     /// decodes them.
     pub words: &'a [u8],
 }
@@ -188,7 +188,7 @@ impl<'a> Invocation<'a> {
 
     /// Whether its row is modest, and it has neither newer options nor the moment of a script.
     #[inline]
-    pub(in crate::kv) fn is_modest(&self) -> bool {
+    pub(crate) fn is_modest(&self) -> bool {
         self.row.is_modest && self.level == COLLECTIONS_LEVEL && self.moment.is_none()
     }
 
@@ -208,7 +208,7 @@ impl<'a> Invocation<'a> {
     }
 
     /// Whether such a command makes its last key out of its first.
-    pub(crate) fn builds_from_first_key(&self) -> bool {
+    pub fn builds_from_first_key(&self) -> bool {
         matches!(self.row.growth, Growth::FirstKey)
     }
 
@@ -283,7 +283,7 @@ impl<'a> Invocation<'a> {
 
     /// What it takes while it runs: a slice of each word, maybe a number for each in its reply, and the
     /// request that the node of its client keeps.
-    pub(crate) fn running_bytes(&self) -> usize {
+    pub fn running_bytes(&self) -> usize {
         let further_bytes = match self.row.signature.name {
             // These also keep a set of the ids.
             "xdelex" | "xackdel" => 40,
@@ -306,13 +306,13 @@ impl<'a> Invocation<'a> {
     }
 
     /// Whether it only removes, because the expiry time that it gives has passed.
-    pub(crate) fn expires_at_once(&self, now_ms: u64) -> bool {
+    pub fn expires_at_once(&self, now_ms: u64) -> bool {
         let NewExpiry::NotBefore(time) = self.row.new_expiry else { return false };
         self.adds_bookkeeping() && time(self, now_ms).is_some_and(|at_ms| at_ms <= now_ms)
     }
 
     /// An estimate of what it adds to the store, in bytes.
-    pub(in crate::kv) fn growth_bytes(&self, store: Option<&Store>) -> usize {
+    pub(crate) fn growth_bytes(&self, store: Option<&Store>) -> usize {
         let bytes_of = |key| store?.record(key).map(|record| record.loaded_bytes());
         let copies = |skipped| self.arguments().skip(skipped).map(|key| bytes_of(key).unwrap_or(0));
         let made = match self.row.growth {
@@ -332,7 +332,7 @@ impl<'a> Invocation<'a> {
     }
 
     /// Any argument may be a key. Removing a due key that the command does not use does no harm.
-    pub(in crate::kv) fn visit_keys(&self, visit: &mut dyn FnMut(UsedKey<'_>)) {
+    pub(crate) fn visit_keys(&self, visit: &mut dyn FnMut(UsedKey<'_>)) {
         self.arguments().map(UsedKey::Named).for_each(&mut *visit);
         if self.row.search_condition.is_some_and(|it| it(&self.arguments().collect::<Vec<_>>())) {
             visit(UsedKey::Any);
@@ -340,7 +340,7 @@ impl<'a> Invocation<'a> {
     }
 
     /// No key or field that gets its expiry time from it is due before the result.
-    pub(in crate::kv) fn earliest_expiry(&self, times: Times) -> u64 {
+    pub(crate) fn earliest_expiry(&self, times: Times) -> u64 {
         match self.row.new_expiry {
             NewExpiry::None => NEVER_MS,
             NewExpiry::OfSource => times.next_expiry_ms,
@@ -406,7 +406,7 @@ fn read_level(reader: &mut Reader<'_>) -> Result<FeatureLevel, Malformed> {
 }
 
 /// Why a command with this level is refused.
-pub(crate) fn level_not_agreed(level: FeatureLevel) -> String {
+pub fn level_not_agreed(level: FeatureLevel) -> String {
     format!(
         "the command needs feature level {level}: upgrade all members, and then run `cltraft member \
          level {level}`; nothing was done"
@@ -415,12 +415,12 @@ pub(crate) fn level_not_agreed(level: FeatureLevel) -> String {
 
 impl ReadOp {
     /// Its feature level if it uses collections or databases, otherwise 0.
-    pub(crate) fn redis_level(&self) -> FeatureLevel {
+    pub fn redis_level(&self) -> FeatureLevel {
         let ReadOp::Redis(read) = self else { return 0 };
         match &read.what {
-            _ if super::level_of_db(read.db) > 0 => crate::kv::LEVEL_13,
+            _ if super::level_of_db(read.db) > 0 => crate::LEVEL_13,
             Reading::Command(encoded) => Invocation::level_of(encoded),
-            Reading::Typed(_, Sees::Digests) => crate::kv::LEVEL_10,
+            Reading::Typed(_, Sees::Digests) => crate::LEVEL_10,
             Reading::Typed(_, Sees::Keys(Some(Type::Json)) | Sees::Page(_, Some(Type::Json))) => {
                 LEVEL_12
             }

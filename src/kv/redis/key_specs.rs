@@ -10,7 +10,7 @@
 //! | `XREAD ... STREAMS key [key ...] id [id ...]` | `found_by(streams, Read)` |
 //! | `SORT key ... [STORE destination]` | `key(0, Read), found_by(destination, Write)` |
 
-use crate::kv::{KeyAccess, parse_integer};
+use crate::{KeyAccess, parse_integer};
 use std::ops::Range;
 
 #[derive(Debug, Clone, Copy)]
@@ -21,7 +21,7 @@ pub struct KeySpec {
 
 /// What ACL rules must allow for a key.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Access {
+pub enum Access {
     Read,
     Write,
     /// It writes, and its reply says something about the old value.
@@ -43,37 +43,37 @@ enum Positions {
     FoundBy(fn(&[&[u8]]) -> Range<usize>),
 }
 
-pub(crate) const fn key(position: usize, access: Access) -> KeySpec {
+pub const fn key(position: usize, access: Access) -> KeySpec {
     KeySpec { positions: Positions::One(position), access }
 }
 
 /// All arguments from `first` on.
-pub(crate) const fn keys_from(first: usize, access: Access) -> KeySpec {
+pub const fn keys_from(first: usize, access: Access) -> KeySpec {
     KeySpec { positions: Positions::ToEnd { first, step: 1, except_last: 0 }, access }
 }
 
 /// Keys and values in turn.
-pub(crate) const fn pairs(access: Access) -> KeySpec {
+pub const fn pairs(access: Access) -> KeySpec {
     KeySpec { positions: Positions::ToEnd { first: 0, step: 2, except_last: 0 }, access }
 }
 
 /// Each key is followed by two other arguments.
-pub(crate) const fn triples(access: Access) -> KeySpec {
+pub const fn triples(access: Access) -> KeySpec {
     KeySpec { positions: Positions::ToEnd { first: 0, step: 3, except_last: 0 }, access }
 }
 
 /// The argument at `count_at` says how many keys follow it.
-pub(crate) const fn counted(count_at: usize, access: Access) -> KeySpec {
+pub const fn counted(count_at: usize, access: Access) -> KeySpec {
     KeySpec { positions: Positions::Counted { count_at, step: 1 }, access }
 }
 
 /// The argument at `count_at` says how many pairs of a key and a value follow it.
-pub(crate) const fn counted_pairs(count_at: usize, access: Access) -> KeySpec {
+pub const fn counted_pairs(count_at: usize, access: Access) -> KeySpec {
     KeySpec { positions: Positions::Counted { count_at, step: 2 }, access }
 }
 
 /// For keys that only a parser of the options can find.
-pub(crate) const fn found_by(find: fn(&[&[u8]]) -> Range<usize>, access: Access) -> KeySpec {
+pub const fn found_by(find: fn(&[&[u8]]) -> Range<usize>, access: Access) -> KeySpec {
     KeySpec { positions: Positions::FoundBy(find), access }
 }
 
@@ -143,7 +143,7 @@ impl KeySpec {
 
 /// The first key, the last key and the step between keys, as `COMMAND INFO` reports them: the name is at
 /// 0, negative positions count from the end, and movable keys are left out. All 0: there is no key.
-pub(crate) const fn reported_range(mut specs: &[KeySpec]) -> (i64, i64, i64) {
+pub const fn reported_range(mut specs: &[KeySpec]) -> (i64, i64, i64) {
     let mut range = (0, 0, 0);
     while let [spec, rest @ ..] = specs {
         if let Some((first, last, step)) = spec.fixed_range() {

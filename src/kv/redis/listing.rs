@@ -1,12 +1,12 @@
 //! `SCAN` and `KEYS`. Their replies are the same in both versions of RESP.
 
 use super::{Db, Reading, Sees};
-use crate::kv::collections::Type;
-use crate::kv::store::Scanned;
-use crate::kv::table::{Pin, PinKind};
-use crate::kv::{Budget, Failure, FailureCode, RANGE_WORK_MAX, Range, ReadOp, Store, glob, merged};
-use crate::raft::Index;
-use crate::util::resp::{put_array, put_bulk};
+use crate::collections::Type;
+use crate::store::Scanned;
+use crate::table::{Pin, PinKind};
+use crate::{Budget, Failure, FailureCode, RANGE_WORK_MAX, Range, ReadOp, Store, glob, merged};
+use raftkv_raft::Index;
+use raftkv_util::resp::{put_array, put_bulk};
 use std::ops::Bound;
 
 /// The steps ([`RANGE_WORK_MAX`]) of finding a key by its hash, which leads all over the memory.
@@ -30,7 +30,8 @@ impl Range {
     }
 
     /// Whether the key fits the pattern. Adds the steps that this has taken.
-    pub(crate) fn matches(&self, key: &[u8], steps: &mut usize) -> Result<bool, Failure> {
+    #[doc(hidden)]
+    pub fn matches(&self, key: &[u8], steps: &mut usize) -> Result<bool, Failure> {
         let Some(pattern) = &self.pattern else { return Ok(true) };
         glob::matches_within(pattern, key, steps, *steps + RANGE_WORK_MAX)
             .ok_or_else(|| too_large("the pattern and a key are too long to be compared"))
@@ -38,7 +39,8 @@ impl Range {
 
     /// The reply to `SCAN`, from keys in the order of their hashes. A page ends only between two hashes,
     /// so each key is in one page at most, and each cursor is greater than the one before.
-    pub(crate) fn page<'a>(
+    #[doc(hidden)]
+    pub fn page<'a>(
         &self,
         keys: impl Iterator<Item = Scanned<'a>>,
         only: Option<Type>,
@@ -91,16 +93,16 @@ pub(super) fn has_expired(store: &Store, key: &[u8], now_ms: u64) -> bool {
 
 impl ReadOp {
     /// The page of `SCAN` that begins at this cursor.
-    pub(crate) fn page(db: Db, cursor: u64, range: Range, only: Option<Type>) -> ReadOp {
+    pub fn page(db: Db, cursor: u64, range: Range, only: Option<Type>) -> ReadOp {
         ReadOp::in_database(db, Reading::Typed(ReadOp::Range(range), Sees::Page(cursor, only)))
     }
 
-    pub(crate) fn is_page(&self) -> bool {
+    pub fn is_page(&self) -> bool {
         matches!(self, ReadOp::Redis(read) if matches!(read.what, Reading::Typed(_, Sees::Page(..))))
     }
 
     /// The database and the range, if it is the read of `KEYS`.
-    pub(crate) fn listed_range(&self) -> Option<(Db, &Range)> {
+    pub fn listed_range(&self) -> Option<(Db, &Range)> {
         let ReadOp::Redis(read) = self else { return None };
         let Reading::Typed(ReadOp::Range(range), Sees::Keys(None)) = &read.what else {
             return None;
@@ -111,14 +113,15 @@ impl ReadOp {
 
 impl Range {
     /// Whether it asks for all keys that match, and for nothing else.
-    pub(crate) fn lists_all(&self) -> bool {
+    #[doc(hidden)]
+    pub fn lists_all(&self) -> bool {
         self.keys_max == u32::MAX && !self.partial && !self.with_values && !self.reverse
     }
 }
 
 /// A `KEYS` that has begun. It lists the keys of that moment, over as many turns as that takes.
 #[derive(Debug)]
-pub(crate) struct Listing {
+pub struct Listing {
     /// Of the strings and the collections, if the database was ever used.
     pins: Vec<Pin>,
     range: Range,

@@ -9,7 +9,7 @@
 //! `async fn`, so that the compiler turns its loops into a state machine. There is no runtime and no
 //! waker: `run.rs` calls it until it pauses or ends.
 
-pub(crate) mod args;
+pub mod args;
 mod commands;
 mod context;
 mod databases;
@@ -17,7 +17,7 @@ mod extent;
 mod for_each;
 mod index;
 mod invocation;
-pub(crate) mod key_specs;
+pub mod key_specs;
 mod listing;
 mod numbers;
 pub(crate) mod parts;
@@ -27,44 +27,44 @@ mod read;
 mod results;
 mod row;
 mod run;
-pub(crate) mod set_options;
-pub(crate) mod signature;
+pub mod set_options;
+pub mod signature;
 mod streamed;
 #[cfg(test)]
 mod tests;
-pub(crate) mod waiting;
+pub mod waiting;
 mod write;
 
 #[cfg(feature = "server")]
 pub(super) use commands::rdb;
-pub(crate) use commands::{FAMILIES, TimeForm, dump_libraries, dumped_libraries, row_named};
-pub(super) use commands::{Position, count_by_score, restored_text_bytes};
+pub use commands::{FAMILIES, TimeForm, dump_libraries, dumped_libraries, row_named};
+pub(super) use commands::{count_by_score, restored_text_bytes};
 pub use databases::Db;
-pub(crate) use databases::{
+pub use databases::{
     ByDb, DATABASES, DB_OUT_OF_RANGE, USUAL_DATABASES, level_of_db, put_db, read_db, split_db,
     with_db,
 };
-pub(crate) use index::NameIndex;
-pub(crate) use invocation::{Invocation, level_not_agreed};
-pub(crate) use listing::Listing;
-pub(crate) use numbers::{add_floats, database};
-pub(crate) use plain::{Ended, PlainReads};
+pub use index::NameIndex;
+pub use invocation::{Invocation, level_not_agreed};
+pub use listing::Listing;
+pub(crate) use numbers::add_floats;
+pub use numbers::database;
+pub use plain::{Ended, PlainReads};
 pub use read::RedisRead;
-pub(crate) use read::{Reading, Sees};
-pub(crate) use results::{result_bytes_max, share_of_allowance};
-pub(crate) use row::Row;
-pub(crate) use run::{
-    Bounds, COPIED_WORDS_BYTES_MAX, Edited, Keyspace, ReadOnly, Run, Traces, WOULD_WRITE, Writable,
-};
-pub(crate) use streamed::StreamedReply;
+pub use read::{Reading, Sees};
+pub use results::{result_bytes_max, share_of_allowance};
+pub use row::Row;
+pub use run::{Bounds, Keyspace, ReadOnly, Run, Traces, WOULD_WRITE};
+pub(crate) use run::{COPIED_WORDS_BYTES_MAX, Edited, Writable};
+pub use streamed::StreamedReply;
 pub(super) use write::PUBLISH;
 pub use write::RedisOp;
-pub(crate) use write::{Writing, flush_all};
+pub use write::{Writing, flush_all};
 
 use super::{Answer, Failure, FailureCode, Found, Outcome, StepOutcome};
-use crate::kv::Cause;
-use crate::raft::Index;
-use crate::util::resp::error_reply;
+use crate::Cause;
+use raftkv_raft::Index;
+use raftkv_util::resp::error_reply;
 use std::mem::take;
 
 /// The longest reply of a command or a transaction in the log, in bytes. A node must be able to hold it
@@ -82,19 +82,22 @@ pub(crate) const WRONG_TYPE: &str =
 // the variant for answers that are already encoded for their client. Only these accessors know that.
 
 impl Outcome {
-    pub(crate) fn reply(resp: Vec<u8>) -> Outcome {
+    #[doc(hidden)]
+    pub fn reply(resp: Vec<u8>) -> Outcome {
         Outcome::Etcd(Ok(resp))
     }
 
     /// The reply of a Redis command. For a request of etcd's API, this is its answer instead.
     #[inline]
-    pub(crate) fn as_reply(&self) -> Option<&[u8]> {
+    #[doc(hidden)]
+    pub fn as_reply(&self) -> Option<&[u8]> {
         if let Outcome::Etcd(Ok(resp)) = self { Some(resp) } else { None }
     }
 
     /// As the outcome of a step of a transaction, where a reply counts as found.
     #[inline]
-    pub(crate) fn into_step(self) -> StepOutcome {
+    #[doc(hidden)]
+    pub fn into_step(self) -> StepOutcome {
         match self {
             Outcome::Etcd(reply) => StepOutcome::Found(Found::Etcd(reply)),
             outcome => StepOutcome::Written(outcome),
@@ -102,31 +105,36 @@ impl Outcome {
     }
 
     /// Of an operation on a string that has met a collection.
-    pub(crate) fn wrong_type() -> Outcome {
+    #[doc(hidden)]
+    pub fn wrong_type() -> Outcome {
         Outcome::reply(error_reply(WRONG_TYPE))
     }
 
     /// No answer of etcd's begins as an error of RESP does.
-    pub(crate) fn is_wrong_type(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_wrong_type(&self) -> bool {
         self.as_reply().and_then(Cause::of_reply) == Some(Cause::WrongType)
     }
 }
 
 impl Found {
-    pub(crate) fn reply(resp: Vec<u8>) -> Found {
+    #[doc(hidden)]
+    pub fn reply(resp: Vec<u8>) -> Found {
         Found::Etcd(Ok(resp))
     }
 
     /// The reply of a Redis command, or the error of a typed read that has met a collection.
     #[inline]
-    pub(crate) fn as_reply(&self) -> Option<&[u8]> {
+    #[doc(hidden)]
+    pub fn as_reply(&self) -> Option<&[u8]> {
         if let Found::Etcd(Ok(resp)) = self { Some(resp) } else { None }
     }
 }
 
 impl StepOutcome {
     #[inline]
-    pub(crate) fn as_reply(&self) -> Option<&[u8]> {
+    #[doc(hidden)]
+    pub fn as_reply(&self) -> Option<&[u8]> {
         match self {
             StepOutcome::Written(outcome) => outcome.as_reply(),
             StepOutcome::Found(found) => found.as_reply(),
@@ -135,7 +143,8 @@ impl StepOutcome {
 
     /// Moves the reply of a Redis command out, and leaves any other outcome as it is.
     #[inline]
-    pub(crate) fn take_reply(&mut self) -> Option<Vec<u8>> {
+    #[doc(hidden)]
+    pub fn take_reply(&mut self) -> Option<Vec<u8>> {
         if let StepOutcome::Found(Found::Etcd(Ok(resp))) = self { Some(take(resp)) } else { None }
     }
 }
@@ -144,7 +153,7 @@ impl Answer {
     /// Moves the reply of a Redis command out, with the index of the answer. Leaves any other answer as
     /// it is.
     #[inline]
-    pub(crate) fn take_reply(&mut self) -> Option<(Vec<u8>, Index)> {
+    pub fn take_reply(&mut self) -> Option<(Vec<u8>, Index)> {
         match self {
             Answer::Found { found: Found::Etcd(Ok(resp)), index, .. }
             | Answer::Written { outcome: Outcome::Etcd(Ok(resp)), index, .. } => {
@@ -156,7 +165,7 @@ impl Answer {
 }
 
 impl Failure {
-    pub(crate) fn wrong_type() -> Failure {
+    pub fn wrong_type() -> Failure {
         Failure { code: FailureCode::NotPossible, message: WRONG_TYPE.to_owned(), leader: None }
     }
 }

@@ -1,8 +1,8 @@
 //! Numbers in arguments and replies, as Redis reads and writes them.
 
 use super::args::integer;
-use crate::kv::parse_integer;
-use crate::util::resp::{self, Digits, Version};
+use crate::parse_integer;
+use raftkv_util::resp::{self, Digits, Version};
 use rustc_apfloat::ieee::{Double, X87DoubleExtended as LongDouble};
 use rustc_apfloat::{Float, Round, Status};
 use std::ops::Range;
@@ -34,7 +34,7 @@ pub(super) fn negatable(text: &[u8]) -> Result<i64, String> {
     }
 }
 
-pub(crate) fn database(text: &[u8]) -> Result<super::Db, String> {
+pub fn database(text: &[u8]) -> Result<super::Db, String> {
     let number = i32::try_from(integer(text)?)
         .map_err(|_| out_of_range(i32::MIN.into(), i32::MAX.into()))?;
     let db = u16::try_from(number).ok().filter(|db| usize::from(*db) < super::DATABASES);
@@ -42,10 +42,7 @@ pub(crate) fn database(text: &[u8]) -> Result<super::Db, String> {
 }
 
 /// A database that an entry names in its words.
-pub(super) fn database_at(
-    level: crate::kv::FeatureLevel,
-    text: &[u8],
-) -> Result<super::Db, String> {
+pub(super) fn database_at(level: crate::FeatureLevel, text: &[u8]) -> Result<super::Db, String> {
     let db = database(text)?;
     if super::level_of_db(db) <= level { Ok(db) } else { Err(super::DB_OUT_OF_RANGE.to_owned()) }
 }

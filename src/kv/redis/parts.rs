@@ -1,7 +1,7 @@
 //! Questions about a part of a value: `GETRANGE`, `GETBIT` and `BITCOUNT`.
 
 use super::args::{SYNTAX_ERROR, integer};
-use crate::kv::{Value, parse_integer};
+use crate::{Value, parse_integer};
 use std::array::from_fn;
 use std::ops::Range;
 

@@ -9,12 +9,12 @@ use super::plain_context::PlainContext;
 use super::row::Body;
 use super::run::Traces;
 use super::{Bounds, Db, Invocation, Keyspace, Row, WOULD_WRITE, WRONG_TYPE};
-use crate::kv::collections::{Collection, Type};
-use crate::kv::store::ShortEdit;
-use crate::kv::table::KeyRecord;
-use crate::kv::{Blobs, FeatureLevel, Store};
-use crate::raft::Index;
-use crate::util::resp::{Version, error_reply};
+use crate::collections::{Collection, Type};
+use crate::store::ShortEdit;
+use crate::table::KeyRecord;
+use crate::{Blobs, FeatureLevel, Store};
+use raftkv_raft::Index;
+use raftkv_util::resp::{Version, error_reply};
 
 /// A command with more arguments, or with more bytes, runs as a future if it has one.
 const ARGUMENTS_MAX: usize = 128;
@@ -211,7 +211,7 @@ fn call_with((row, args): (&Row, &[&[u8]]), mut keys: Keys<'_>) -> Option<Done> 
 }
 
 /// A command that has ended without a [`super::Run`], which explains the fields.
-pub(crate) struct Ended {
+pub struct Ended {
     pub reply: Vec<u8>,
     /// With all that it has written of its reply, also before an error.
     pub used: Bounds,
@@ -275,7 +275,7 @@ impl Keyspace for WithoutDueKeys<'_> {
 }
 
 /// Collects the replies to consecutive reads in database 0, whose words are not encoded.
-pub(crate) struct PlainReads<'a> {
+pub struct PlainReads<'a> {
     keyspace: WithoutDueKeys<'a>,
     context: PlainContext,
     row: &'static Row,

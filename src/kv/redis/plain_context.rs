@@ -3,9 +3,9 @@
 use super::context::{ELEMENT_WORK, Replied, SEARCH_WORK};
 use super::numbers::{put_double, put_double_text, random_below};
 use super::{Bounds, Db, Invocation, Keyspace};
-use crate::kv::FeatureLevel;
-use crate::kv::costs::units::BYTES_PER_WORK;
-use crate::util::resp::{self, Version};
+use crate::FeatureLevel;
+use crate::costs::units::BYTES_PER_WORK;
+use raftkv_util::resp::{self, Version};
 use std::cell::{Cell, RefCell};
 
 /// What most writes need, so that their replies never grow.

@@ -3,11 +3,11 @@
 use super::listing::has_expired;
 use super::signature::Flag;
 use super::{Db, Invocation, put_db, read_db};
-use crate::kv::collections::Type;
-use crate::kv::entry::opcode::ReadOpcode;
-use crate::kv::rules::PAGES_HIDE_DUE_KEYS;
-use crate::kv::{Budget, CollectionSize, Failure, Found, IndexRead, Limits, ReadOp, Store, Value};
-use crate::util::codec::{Malformed, Reader, put_option, put_u8, put_u64};
+use crate::collections::Type;
+use crate::entry::opcode::ReadOpcode;
+use crate::rules::PAGES_HIDE_DUE_KEYS;
+use crate::{Budget, CollectionSize, Failure, Found, IndexRead, Limits, ReadOp, Store, Value};
+use raftkv_util::codec::{Malformed, Reader, put_option, put_u8, put_u64};
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -26,12 +26,12 @@ const SMALL_COLLECTION_BYTES: usize = 1024;
 /// A read of a Redis client in one of the databases.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RedisRead {
-    pub(crate) db: Db,
-    pub(crate) what: Reading,
+    pub db: Db,
+    pub what: Reading,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Reading {
+pub enum Reading {
     /// A typed read, which is not a [`ReadOp::Redis`] again.
     Typed(ReadOp, Sees),
     /// An encoded [`Invocation`]. If the command would write, its reply is [`super::WOULD_WRITE`].
@@ -42,7 +42,7 @@ pub(crate) enum Reading {
 
 /// Which keys a typed read sees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sees {
+pub enum Sees {
     /// The read fails if it names a collection.
     Strings,
     /// The keys of all types. The length of a collection is its memory. A range finds only keys of this
@@ -64,18 +64,18 @@ impl Reading {
 }
 
 impl ReadOp {
-    pub(crate) fn in_database(db: Db, what: Reading) -> ReadOp {
+    pub fn in_database(db: Db, what: Reading) -> ReadOp {
         ReadOp::Redis(Rc::new(RedisRead { db, what }))
     }
 
-    pub(crate) fn of_command(db: Db, invocation: &Invocation<'_>) -> ReadOp {
+    pub fn of_command(db: Db, invocation: &Invocation<'_>) -> ReadOp {
         let mut bytes = Vec::with_capacity(size_of::<Invocation<'_>>() + invocation.words.len());
         invocation.encode(&mut bytes);
         ReadOp::in_database(db, Reading::Command(bytes))
     }
 
     /// The command in it, with its database.
-    pub(crate) fn command(&self) -> Option<(Db, Invocation<'_>)> {
+    pub fn command(&self) -> Option<(Db, Invocation<'_>)> {
         let ReadOp::Redis(read) = self else { return None };
         let Reading::Command(bytes) = &read.what else { return None };
         Some((read.db, Reading::invocation(bytes)))
@@ -97,7 +97,7 @@ fn read_type(reader: &mut Reader<'_>) -> Result<Option<Type>, Malformed> {
 }
 
 impl RedisRead {
-    pub(in crate::kv) fn typed(&self) -> Option<&ReadOp> {
+    pub(crate) fn typed(&self) -> Option<&ReadOp> {
         match &self.what {
             Reading::Typed(op, _) => Some(op),
             Reading::Command(_) | Reading::Index(_) => None,
@@ -105,7 +105,7 @@ impl RedisRead {
     }
 
     /// Its approximate memory, in bytes.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         match &self.what {
             Reading::Typed(op, _) => op.keys().max(3) * op.key_bytes(),
             Reading::Command(bytes) => bytes.len(),
@@ -113,7 +113,7 @@ impl RedisRead {
         }
     }
 
-    pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_db(out, self.db);
         match &self.what {
             Reading::Typed(op, Sees::Strings) => {
@@ -146,7 +146,7 @@ impl RedisRead {
         }
     }
 
-    pub(in crate::kv) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+    pub(crate) fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let db = read_db(reader)?;
         let what = match reader.u8("what to read in a database")? {
             STRINGS => Reading::Typed(read_typed(reader)?, Sees::Strings),
@@ -178,7 +178,7 @@ impl RedisRead {
 impl ReadOp {
     /// Executes a typed read in one of the databases. The other arguments are those of
     /// [`ReadOp::carry_out`].
-    pub(crate) fn execute_in(
+    pub fn execute_in(
         &self,
         store: &Store,
         (db, sees): (Db, Sees),
@@ -219,7 +219,7 @@ impl ReadOp {
 
 impl Invocation<'_> {
     /// An estimate of the length of its reply, in bytes, so that a client's pipeline pauses in time.
-    pub(in crate::kv) fn reply_bytes(&self, store: Option<&Store>, limits: &Limits) -> usize {
+    pub(crate) fn reply_bytes(&self, store: Option<&Store>, limits: &Limits) -> usize {
         let Some((mut key, arguments)) = self.first_argument() else { return 0 };
         let numbers_bytes = arguments * ELEMENT_REPLY_BYTES;
         let extent = |length| self.row.extent.and_then(|extent| extent(self, length));

@@ -3,16 +3,16 @@
 //! All nodes must give up the same builder, also if their releases lay out collections differently. So
 //! these sizes are part of the log's format, and a test compares them with the heap.
 
-use crate::kv::collections::{Collection, Type};
+use crate::collections::{Collection, Type};
 
 /// An allowance is half of the free memory, which leaves the other half to a reply. A builder replies
 /// with a number, so its result may have seven quarters of the allowance. The rest is for gaps.
-pub(crate) fn share_of_allowance(result_bytes: usize) -> usize {
+pub fn share_of_allowance(result_bytes: usize) -> usize {
     result_bytes.saturating_mul(4).div_ceil(7)
 }
 
 /// The largest result within this allowance.
-pub(crate) fn result_bytes_max(allowance_bytes: usize) -> usize {
+pub fn result_bytes_max(allowance_bytes: usize) -> usize {
     (allowance_bytes / 4).saturating_mul(7)
 }
 

@@ -14,7 +14,7 @@ use super::key_specs::KeySpec;
 use super::plain::PlainFunction;
 use super::signature::{Arity, Flag, Nesting, Signature};
 use super::waiting::{Supplied, Wait};
-use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, NEWEST_LEVEL};
+use crate::{COLLECTIONS_LEVEL, FeatureLevel, NEWEST_LEVEL};
 use std::fmt;
 use std::pin::Pin;
 
@@ -56,7 +56,7 @@ type Supplier = for<'a, 'b> fn(&'b [&'a [u8]]) -> Option<Supplied<'a>>;
 /// A closure would be compiled again, with its command, in each codegen unit that names the row.
 macro_rules! run {
     ($function:path $(, $more:expr)*) => {{
-        use $crate::kv::redis::{args::Args, context::Context, row::Body, row::Running};
+        use $crate::redis::{args::Args, context::Context, row::Body, row::Running};
         #[inline(never)]
         fn boxed<'a>(context: &'a Context, args: Args<'a>) -> Running<'a> {
             Box::pin($function(context, args $(, $more)*))
@@ -69,8 +69,8 @@ pub(super) use run;
 /// The same for a plain function, which also gets the keys.
 macro_rules! plain {
     ($function:path $(, $more:expr)*) => {{
-        use $crate::kv::redis::plain::{Keys, PlainDone};
-        use $crate::kv::redis::{args::Args, plain_context::PlainContext, row::Body};
+        use $crate::redis::plain::{Keys, PlainDone};
+        use $crate::redis::{args::Args, plain_context::PlainContext, row::Body};
         #[inline(never)]
         fn called(context: &PlainContext, keys: &mut Keys<'_>, args: Args<'_>) -> PlainDone {
             $function(context, keys, args $(, $more)*)
@@ -127,7 +127,7 @@ pub(super) enum NewExpiry {
 
 /// [`command`] begins it.
 #[derive(Clone, Copy)]
-pub(crate) struct Row {
+pub struct Row {
     pub signature: Signature,
     pub(super) body: Body,
     pub(super) is_modest: bool,

@@ -8,20 +8,20 @@ use super::{
     BUILT_BYTES_MAX, COMMAND_WORK_MAX, Db, Invocation, REPLY_BYTES_MAX, Row, commands,
     level_not_agreed,
 };
-use crate::kv::collections::{Collection, Type};
-use crate::kv::rules::PARTIAL_STRING_WRITES;
-use crate::kv::store::{Data, Stored};
-use crate::kv::table::UNDO_VALUE_BYTES_MAX;
-use crate::kv::{COLLECTIONS_LEVEL, FeatureLevel, Key, Store};
-use crate::raft::{Bytes, Index};
-use crate::util::resp::error_reply;
+use crate::collections::{Collection, Type};
+use crate::rules::PARTIAL_STRING_WRITES;
+use crate::store::{Data, Stored};
+use crate::table::UNDO_VALUE_BYTES_MAX;
+use crate::{COLLECTIONS_LEVEL, FeatureLevel, Key, Store};
+use raftkv_raft::{Bytes, Index};
+use raftkv_util::resp::error_reply;
 use std::fmt;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{self, Poll, Waker};
 
 /// The error of a command that runs as a read, and would change something.
-pub(crate) const WOULD_WRITE: &str = "WOULDWRITE the command would change a key; nothing was done";
+pub const WOULD_WRITE: &str = "WOULDWRITE the command would change a key; nothing was done";
 
 /// A command with longer words shares them with its entry.
 pub(crate) const COPIED_WORDS_BYTES_MAX: usize = 64 * 1024;
@@ -32,7 +32,7 @@ const LONG_REPLY_BYTES: usize = 1024 * 1024;
 const LONG_REPLY_CAPACITY_BYTES: usize = 64 * 1024 * 1024;
 
 /// Where a command finds its keys. An error ends the command, and is its reply.
-pub(crate) trait Keyspace {
+pub trait Keyspace {
     /// The database that has this key. `None`: it was never used.
     fn to_read(&mut self, db: Db, key: &[u8]) -> Result<Option<&Store>, String>;
 
@@ -76,7 +76,7 @@ pub(crate) trait Keyspace {
 }
 
 /// The state at the moment of a read. `None`: that moment has passed.
-pub(crate) struct ReadOnly<'a>(pub Option<&'a Store>);
+pub struct ReadOnly<'a>(pub Option<&'a Store>);
 
 impl Keyspace for ReadOnly<'_> {
     fn to_read(&mut self, db: Db, _: &[u8]) -> Result<Option<&Store>, String> {
@@ -141,7 +141,7 @@ impl Keyspace for Writable<'_> {
 
 /// What a command may use in all, or has used.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Bounds {
+pub struct Bounds {
     pub work: u64,
     pub reply_bytes: usize,
     pub built_bytes: usize,
@@ -220,7 +220,7 @@ impl Change {
 }
 
 /// A command that has begun.
-pub(crate) struct Run {
+pub struct Run {
     context: Rc<Context>,
     stage: Stage,
     bounds: Bounds,
@@ -241,7 +241,7 @@ enum Stage {
 
 /// What a command has met and done so far.
 #[derive(Clone, Default)]
-pub(crate) struct Traces {
+pub struct Traces {
     /// It has changed the store, or holds a collection of it. Then it cannot be given up.
     pub has_written: bool,
     /// Its reply is an error, in place of what it had written.
@@ -276,7 +276,7 @@ impl Traces {
 }
 
 /// The large collections that a command edits.
-pub(crate) struct Edited {
+pub struct Edited {
     /// `None` if there are several.
     pub key: Option<Key>,
     /// Their size in a snapshot.

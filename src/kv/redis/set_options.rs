@@ -6,7 +6,7 @@ use super::commands::TimeForm;
 
 /// How an argument is compared with the value of a key.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) struct Comparison {
+pub struct Comparison {
     pub is_of_digest: bool,
     pub wants_equal: bool,
 }
@@ -27,7 +27,7 @@ impl Comparison {
 }
 
 #[derive(Default)]
-pub(crate) struct SetOptions<'a> {
+pub struct SetOptions<'a> {
     /// `NX` or `XX`: whether the keys must exist.
     pub must_exist: Option<bool>,
     pub comparison: Option<(Comparison, &'a [u8])>,
@@ -37,7 +37,7 @@ pub(crate) struct SetOptions<'a> {
 
 /// As in Redis, the numbers are only read when all options are known.
 #[derive(Clone, Copy)]
-pub(crate) enum Lifetime<'a> {
+pub enum Lifetime<'a> {
     Keep,
     Time(TimeForm, &'a [u8]),
     Lease(&'a [u8]),

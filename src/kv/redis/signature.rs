@@ -2,7 +2,7 @@
 //! it: its name, arity, flags, ACL categories, keys, feature level and texts.
 
 use super::key_specs::KeySpec;
-use crate::kv::{FIRST_LEVEL, FeatureLevel};
+use crate::{FIRST_LEVEL, FeatureLevel};
 
 #[derive(Debug, Clone, Copy)]
 pub struct Signature {
@@ -63,15 +63,15 @@ pub struct Arity {
     pub max: usize,
 }
 
-pub(crate) const fn exactly(count: usize) -> Arity {
+pub const fn exactly(count: usize) -> Arity {
     between(count, count)
 }
 
-pub(crate) const fn at_least(min: usize) -> Arity {
+pub const fn at_least(min: usize) -> Arity {
     between(min, usize::MAX)
 }
 
-pub(crate) const fn between(min: usize, max: usize) -> Arity {
+pub const fn between(min: usize, max: usize) -> Arity {
     Arity { min, max }
 }
 
@@ -146,7 +146,7 @@ const INTERNAL_FLAGS: [(&str, Flag); 9] = [
 ];
 
 /// All ACL categories of Redis 7, in its order, and those of its modules. Some have no command here.
-pub(crate) const CATEGORIES: [&str; 23] = [
+pub const CATEGORIES: [&str; 23] = [
     "keyspace",
     "read",
     "write",

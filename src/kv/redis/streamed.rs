@@ -6,13 +6,13 @@
 
 use super::context::LateHead;
 use super::{ReadOnly, Run};
-use crate::util::sorting;
+use raftkv_util::sorting;
 
 /// The work for one piece, which then has up to about 128 KiB. Each client that does not read keeps one.
 const PIECE_WORK: u64 = 32 * 1024;
 
 #[derive(Debug)]
-pub(crate) struct StreamedReply {
+pub struct StreamedReply {
     rehearsal: Run,
     run: Run,
     /// `None` during the rehearsal. The next one is the last.

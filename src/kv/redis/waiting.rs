@@ -5,18 +5,18 @@
 use super::args::{Args, Keyword};
 use super::numbers::parse_timeout;
 use super::{Db, Invocation, RedisOp, Writing};
-use crate::kv::collections::{Collection, EntryId, Type};
-use crate::kv::entry::op::{Op, Ops, Step};
-use crate::kv::rules::DELIVERIES;
-use crate::kv::{Command, Outcome, Request, RequestId, Store, TimedOp, WriteOp, parse_integer};
+use crate::collections::{Collection, EntryId, Type};
+use crate::entry::op::{Op, Ops, Step};
+use crate::rules::DELIVERIES;
+use crate::{Command, Outcome, Request, RequestId, Store, TimedOp, WriteOp, parse_integer};
 use std::rc::Rc;
 
 /// `XREAD`, except that instead of null it replies with a simple string: the ids after which it has
 /// looked. So `$` is resolved at the moment of the read. No client can send this name.
-pub(crate) const XREAD_OR_IDS: &str = "xread|ids";
+pub const XREAD_OR_IDS: &str = "xread|ids";
 
 /// A reply that says that there is nothing.
-pub(crate) const NULL_REPLY: &[u8] = b"_\r\n";
+pub const NULL_REPLY: &[u8] = b"_\r\n";
 
 /// The memory of a waiter besides its command, and that of its place in one queue besides the key.
 const WAITER_BYTES: usize = 1024;
@@ -24,7 +24,7 @@ const AWAITED_KEY_BYTES: usize = 128;
 
 /// What a command wants from its keys.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Source {
+pub enum Source {
     List,
     SortedSet,
     /// Entries of a stream, which every reader gets.
@@ -35,7 +35,7 @@ pub(crate) enum Source {
 
 /// What a key has for those who wait for it.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Supply {
+pub enum Supply {
     /// So many elements, each for one client.
     Elements(usize),
     /// Something for each reader that is before this id.
@@ -83,7 +83,7 @@ impl Source {
 
 /// What one client waits for.
 #[derive(Debug, Clone)]
-pub(crate) struct Awaited {
+pub struct Awaited {
     pub db: Db,
     pub source: Source,
     /// Each with the id after which `XREAD` reads. Its first answer tells these ids.
@@ -125,7 +125,7 @@ impl Awaited {
 
 /// What a write may add to a key that is empty. It decides no result.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Supplied<'a> {
+pub struct Supplied<'a> {
     pub key: &'a [u8],
     /// `None`: that of another key, or of a payload.
     pub key_type: Option<Type>,
@@ -148,7 +148,7 @@ pub(super) fn as_key<'a>(key: Option<&&'a [u8]>, key_type: Option<Type>) -> Opti
 }
 
 /// Visits what the steps of a command in the log may add, in their order.
-pub(crate) fn visit_supplies(command: &[u8], mut visit: impl FnMut(Db, Supplied<'_>)) {
+pub fn visit_supplies(command: &[u8], mut visit: impl FnMut(Db, Supplied<'_>)) {
     // Only typed writes of strings are cheaper than that.
     if !Command::may_be_heavy(command) {
         return;
@@ -166,7 +166,7 @@ pub(crate) fn visit_supplies(command: &[u8], mut visit: impl FnMut(Db, Supplied<
 
 impl Request {
     /// The Redis command that it is, with its database and its place in a session.
-    pub(crate) fn invocation(&self) -> Option<(Db, Invocation<'_>, Option<RequestId>)> {
+    pub fn invocation(&self) -> Option<(Db, Invocation<'_>, Option<RequestId>)> {
         match self {
             Request::Read(op) => op.command().map(|(db, invocation)| (db, invocation, None)),
             Request::Write { command } => match Command::decode(command).ok()? {
@@ -180,7 +180,7 @@ impl Request {
 
 /// The arguments of a command that may wait.
 #[derive(Debug)]
-pub(crate) struct Wait<'a> {
+pub struct Wait<'a> {
     pub source: Source,
     pub keys: Vec<&'a [u8]>,
     /// The most elements that it takes from a key.
@@ -251,13 +251,13 @@ pub(super) fn streams<'a>(mut source: Source, words: &[&'a [u8]]) -> Option<Wait
 }
 
 /// Whether a blocking command has found nothing.
-pub(crate) fn is_null(reply: &[u8]) -> bool {
+pub fn is_null(reply: &[u8]) -> bool {
     matches!(reply, b"*-1\r\n" | b"$-1\r\n" | b"_\r\n")
 }
 
 impl<'a> WriteOp<'a> {
     /// The Redis command that it is, with its database.
-    pub(crate) fn command(&self) -> Option<(Db, Invocation<'a>)> {
+    pub fn command(&self) -> Option<(Db, Invocation<'a>)> {
         let Ops::One(Step { db, op: Op::Command(invocation), .. }) = self.ops() else {
             return None;
         };
@@ -266,7 +266,7 @@ impl<'a> WriteOp<'a> {
 
     /// Like `command`, but only for a pop with [`Invocation::is_delivery`].
     #[inline]
-    pub(in crate::kv) fn delivery(&self) -> Option<(Db, &Invocation<'a>)> {
+    pub(crate) fn delivery(&self) -> Option<(Db, &Invocation<'a>)> {
         let WriteOp::Timed { op: TimedOp::Redis(RedisOp { db, what }), .. } = self else {
             return None;
         };
@@ -278,7 +278,7 @@ impl<'a> WriteOp<'a> {
 
     /// Whether it is a single command with [`Invocation::holder`], which has had this outcome.
     #[inline]
-    pub(in crate::kv) fn may_be_held(&self, outcome: &Outcome) -> bool {
+    pub(crate) fn may_be_held(&self, outcome: &Outcome) -> bool {
         match (self, outcome) {
             (WriteOp::Timed { op: TimedOp::Redis(RedisOp { what, .. }), .. }, _) => {
                 matches!(what, Writing::Command(pop) if pop.holder.is_some())
@@ -295,7 +295,7 @@ impl<'a> WriteOp<'a> {
     }
 
     /// Whether it is a blocking command that has found nothing, so that its client goes on waiting.
-    pub(in crate::kv) fn goes_on_waiting(&self, outcome: &Outcome) -> bool {
+    pub(crate) fn goes_on_waiting(&self, outcome: &Outcome) -> bool {
         outcome.as_reply().is_some_and(is_null)
             && self.command().is_some_and(|(_, invocation)| Wait::of(&invocation).is_some())
     }

@@ -2,26 +2,26 @@
 //! encoding.
 
 use super::{Db, Invocation, put_db, read_db};
-use crate::kv::entry::opcode::Opcode;
-use crate::kv::{TimedOp, TransactionStep, WriteOp};
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
+use crate::entry::opcode::Opcode;
+use crate::{TimedOp, TransactionStep, WriteOp};
+use raftkv_raft::Index;
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_u8, put_u64};
 
 const COMMAND: u8 = 0;
 const OP: u8 = 1;
 const WATCH: u8 = 2;
 const FLUSH_ALL: u8 = 3;
-pub(in crate::kv) const PUBLISH: u8 = 4;
+pub(crate) const PUBLISH: u8 = 4;
 
 /// An operation of a Redis client in one of the databases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RedisOp<'a> {
-    pub(crate) db: Db,
-    pub(crate) what: Writing<'a>,
+    pub db: Db,
+    pub what: Writing<'a>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Writing<'a> {
+pub enum Writing<'a> {
     Command(Invocation<'a>),
     /// A typed operation, encoded as a step of a transaction.
     Op(&'a [u8]),
@@ -41,17 +41,17 @@ pub(crate) enum Writing<'a> {
 }
 
 /// Empties all databases.
-pub(crate) fn flush_all() -> WriteOp<'static> {
+pub fn flush_all() -> WriteOp<'static> {
     RedisOp::to_write(0, Writing::FlushAll)
 }
 
 impl<'a> RedisOp<'a> {
     /// The leader fills in the timestamp.
-    pub(crate) fn to_write(db: Db, what: Writing<'a>) -> WriteOp<'a> {
+    pub fn to_write(db: Db, what: Writing<'a>) -> WriteOp<'a> {
         WriteOp::Timed { stamp: 0, op: TimedOp::Redis(RedisOp { db, what }) }
     }
 
-    pub(crate) fn to_publish(channel: &'a [u8], message: &'a [u8]) -> WriteOp<'a> {
+    pub fn to_publish(channel: &'a [u8], message: &'a [u8]) -> WriteOp<'a> {
         RedisOp::to_write(0, Writing::Publish { channel, message })
     }
 
@@ -76,7 +76,7 @@ impl<'a> RedisOp<'a> {
         }
     }
 
-    pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_db(out, self.db);
         match self.what {
             Writing::Command(invocation) => {
@@ -102,7 +102,7 @@ impl<'a> RedisOp<'a> {
     }
 
     #[inline(always)]
-    pub(in crate::kv) fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
+    pub(crate) fn read(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         let db = read_db(reader)?;
         let what = match reader.u8("kind of an operation in a database")? {
             COMMAND => Writing::Command(Invocation::read(reader)?),

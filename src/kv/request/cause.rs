@@ -3,12 +3,12 @@
 //! The codes of a [`Failure`] are part of the wire protocol, and clients know no others. So a cause
 //! travels as the beginning of the message, and only [`Cause::find`] knows those texts.
 
-use crate::kv::redis::WOULD_WRITE;
-use crate::kv::{Failure, FailureCode, STORE_IS_FULL, USERS_HAVE_CHANGED};
-use crate::raft::ChangeError;
+use crate::redis::WOULD_WRITE;
+use crate::{Failure, FailureCode, STORE_IS_FULL, USERS_HAVE_CHANGED};
+use raftkv_raft::ChangeError;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub enum Cause {
     /// Only requests that make the store larger are refused.
     StoreFull,
     /// The client's node is behind with the users.
@@ -62,7 +62,7 @@ impl Cause {
 }
 
 impl Failure {
-    pub(crate) fn cause(&self) -> Option<Cause> {
+    pub fn cause(&self) -> Option<Cause> {
         let begins = |code, marker: &str| self.code == code && self.message.starts_with(marker);
         Cause::find(&|marker, cause| match cause {
             Cause::StoreFull | Cause::UsersChanged | Cause::Loading => {

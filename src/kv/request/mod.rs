@@ -6,7 +6,7 @@ pub(super) mod read_codec;
 
 use super::redis::RedisRead;
 use super::{COLLECTIONS_LEVEL, EtcdResult, FeatureLevel, LeaseId, Opcode, Outcome, Stay, Value};
-use crate::raft::{Bytes, Index, NodeId, Term};
+use raftkv_raft::{Bytes, Index, NodeId, Term};
 use std::rc::Rc;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -83,6 +83,15 @@ pub struct Range {
     /// an error, and nothing is left out silently.
     pub partial: bool,
 }
+
+/// In a request for a piece of a backup, this term names the log. No snapshot has it.
+pub const LOG_TERM: Term = 0;
+/// In a request for a piece, a term with this flag asks for the node's past (`replica/past.rs`).
+pub const PAST_TERM_FLAG: u64 = 1 << 63;
+/// This term then names the log. With the offset 1, only a leader that has caught up answers.
+pub const PAST_LOG_TERM: u64 = u64::MAX;
+/// In place of a report's time: an operator has ended the archive.
+pub const ARCHIVE_ENDED: u64 = u64::MAX;
 
 /// A step of a backup. All steps go to the node that answered the first one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -200,17 +209,17 @@ impl Request {
     /// A linearizable read of no keys. Its answer proves that the leader still leads, and names the
     /// entry that a node must have applied to know every acknowledged write. Leaders of all releases
     /// know it.
-    pub(crate) fn barrier() -> Request {
+    pub fn barrier() -> Request {
         Request::Read(ReadOp::Versions(Vec::new()))
     }
 
     #[inline]
-    pub(crate) fn is_barrier(&self) -> bool {
+    pub fn is_barrier(&self) -> bool {
         matches!(self, Request::Read(ReadOp::Versions(keys)) if keys.is_empty())
     }
 
     /// Whether it uses Redis's collections or databases, which older nodes cannot decode.
-    pub(crate) fn needs_collections(&self) -> bool {
+    pub fn needs_collections(&self) -> bool {
         match self {
             Request::Read(op) => matches!(op, ReadOp::Redis(_)),
             Request::Write { command } => Opcode::of(command).is_some_and(|opcode| {
@@ -228,13 +237,13 @@ impl Request {
     }
 
     /// Whether it asks for the digests of single keys, as `cltraft restore` does.
-    pub(crate) fn reads_digests(&self) -> bool {
+    pub fn reads_digests(&self) -> bool {
         let Request::Read(ReadOp::Redis(read)) = self else { return false };
         matches!(read.what, super::redis::Reading::Typed(_, super::redis::Sees::Digests))
     }
 
     /// Whether a client of the binary protocol may not send it.
-    pub(crate) fn is_only_for_nodes(&self) -> bool {
+    pub fn is_only_for_nodes(&self) -> bool {
         self.needs_collections() && !self.reads_digests()
     }
 

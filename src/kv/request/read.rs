@@ -1,10 +1,10 @@
 //! Executes reads of more than one value on the present state.
 
-use crate::kv::entry::op::{Op, Ops, Step};
-use crate::kv::entry::transaction::STEP_ANSWER_BYTES;
-use crate::kv::etcd::{ETCD_ANSWER_BYTES_MAX, EtcdError, RangeRequest};
-use crate::kv::redis::{Bounds, Db, Invocation, ReadOnly, Reading, Run};
-use crate::kv::{
+use crate::entry::op::{Op, Ops, Step};
+use crate::entry::transaction::STEP_ANSWER_BYTES;
+use crate::etcd::{ETCD_ANSWER_BYTES_MAX, EtcdError, RangeRequest};
+use crate::redis::{Bounds, Db, Invocation, ReadOnly, Reading, Run};
+use crate::{
     Failure, FailureCode, Found, KeyAccess, KeyRecord, KeyStat, Limits, Range, ReadOp, Store,
     Transaction, VERSIONS_LEVEL, Value, WriteOp, glob,
 };
@@ -23,7 +23,7 @@ pub struct Budget {
     /// Bytes of keys and values in the answer.
     pub answer_bytes: usize,
     /// Steps; see [`RANGE_WORK_MAX`].
-    pub(in crate::kv) work: usize,
+    pub(crate) work: usize,
 }
 
 impl Budget {
@@ -32,7 +32,7 @@ impl Budget {
     }
 
     /// Uses some steps, if there are as many.
-    pub(in crate::kv) fn spend(&mut self, steps: usize) -> Result<(), EtcdError> {
+    pub(crate) fn spend(&mut self, steps: usize) -> Result<(), EtcdError> {
         self.work = self.work.checked_sub(steps).ok_or(EtcdError::TooLarge)?;
         Ok(())
     }
@@ -166,7 +166,7 @@ impl ReadOp {
     /// The length of the longest key or pattern to which the limit of keys applies, in bytes. Bounds are
     /// exempt, because the next page begins at the last key plus a zero byte. So are the keys of etcd's
     /// ranges, whose clients know no such limit.
-    pub(in crate::kv) fn limited_key_bytes(&self) -> usize {
+    pub(crate) fn limited_key_bytes(&self) -> usize {
         match self {
             ReadOp::Range(range) => range.pattern.as_ref().map_or(0, |pattern| pattern.len()),
             ReadOp::Etcd(_) => 0,
@@ -176,7 +176,7 @@ impl ReadOp {
     }
 
     /// Whether its answer may end early, and say where to go on.
-    pub(crate) fn is_paged(&self) -> bool {
+    pub fn is_paged(&self) -> bool {
         match self {
             ReadOp::Range(range) => range.partial,
             ReadOp::Redis(read) => read.typed().is_some_and(ReadOp::is_paged),
@@ -207,7 +207,7 @@ impl ReadOp {
     }
 
     /// The keys that a typed read names, and what a user needs for them. Ranges have bounds instead.
-    pub(in crate::kv) fn named_keys(&self) -> (&[Rc<[u8]>], KeyAccess) {
+    pub(crate) fn named_keys(&self) -> (&[Rc<[u8]>], KeyAccess) {
         match self {
             ReadOp::Values(keys) => (keys, KeyAccess::READ),
             ReadOp::Lengths(keys) | ReadOp::Versions(keys) => (keys, KeyAccess::NONE),
@@ -257,7 +257,7 @@ impl Transaction<'_> {
 impl Step<'_> {
     /// For a command, this is only an estimate.
     #[inline(always)]
-    pub(crate) fn answer_bytes(&self, store: &Store, limits: &Limits) -> usize {
+    pub fn answer_bytes(&self, store: &Store, limits: &Limits) -> usize {
         let store = store.database(self.db);
         match self.op {
             Op::Command(command) if command.grows && !command.is_slow => 0,
@@ -292,7 +292,7 @@ fn values_bytes(keys: &[Rc<[u8]>], store: &Store) -> usize {
 }
 
 impl Range {
-    pub(in crate::kv) const KEY_STEPS: usize = 32;
+    pub(crate) const KEY_STEPS: usize = 32;
 
     /// Charges its steps to the budget. The caller charges the length of the answer.
     fn execute(&self, store: &Store, budget: &mut Budget) -> Result<Found, Failure> {
@@ -303,7 +303,7 @@ impl Range {
     }
 
     /// Answers from these keys, each with whether it has a wanted type, and its value.
-    pub(in crate::kv) fn collect<'a>(
+    pub(crate) fn collect<'a>(
         &self,
         mut pairs: impl Iterator<Item = (&'a [u8], bool, Option<KeyRecord<'a>>)>,
         budget: &mut Budget,

@@ -2,12 +2,12 @@
 
 #![warn(clippy::wildcard_enum_match_arm)]
 
-use crate::kv::entry::opcode::ReadOpcode;
-use crate::kv::etcd::{put_result, read_result};
-use crate::kv::lifetime::leases::read_lease_id;
-use crate::kv::redis::RedisRead;
-use crate::kv::{Found, FoundLease, KeyStat, Range, ReadOp, Stay};
-use crate::util::codec::{
+use crate::entry::opcode::ReadOpcode;
+use crate::etcd::{put_result, read_result};
+use crate::lifetime::leases::read_lease_id;
+use crate::redis::RedisRead;
+use crate::{Found, FoundLease, KeyStat, Range, ReadOp, Stay};
+use raftkv_util::codec::{
     Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u32, put_u64,
     read_list,
 };
@@ -166,7 +166,8 @@ impl Found {
     }
 
     /// Its bytes in an answer besides the first ones; never less than its encoding.
-    pub(crate) fn bytes(&self) -> usize {
+    #[doc(hidden)]
+    pub fn bytes(&self) -> usize {
         const ITEM_BYTES: usize = 5;
         let length = |item: Option<&[u8]>| item.map_or(0, <[u8]>::len);
         match self {

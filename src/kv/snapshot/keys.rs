@@ -5,24 +5,24 @@
 
 use super::returns::Returns;
 use super::{HEAD_BYTES_MAX, Head, Incomplete, NextItem, next_item, read_head};
-use crate::kv::collections::{CollectionLoader, Digests, Slot};
-use crate::kv::entry::blobs::next_field;
-use crate::kv::entry::level::members_count_versions;
-use crate::kv::history::HistoryLoader;
-use crate::kv::redis::{ByDb, Db};
-use crate::kv::rules::SAVED_HISTORY;
-use crate::kv::store::databases::digests_of_database;
-use crate::kv::table::Meta;
-use crate::kv::{
+use crate::collections::{CollectionLoader, Digests, Slot};
+use crate::entry::blobs::next_field;
+use crate::entry::level::members_count_versions;
+use crate::history::HistoryLoader;
+use crate::redis::{ByDb, Db};
+use crate::rules::SAVED_HISTORY;
+use crate::store::databases::digests_of_database;
+use crate::table::Meta;
+use crate::{
     Data, Definitions, EntryMoment, Functions, Item, Key, KeyStat, Leases, Protected, Stay, Store,
     Users,
 };
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader};
+use raftkv_raft::Index;
+use raftkv_util::codec::{Malformed, Reader};
 use std::collections::VecDeque;
 
 /// A key of a snapshot or of one of Redis's files.
-pub(crate) struct SavedKey {
+pub struct SavedKey {
     pub db: usize,
     pub key: Key,
     pub data: Data,
@@ -70,7 +70,7 @@ impl SavedKey {
 }
 
 /// What a snapshot has besides its keys.
-pub(crate) struct SavedState {
+pub struct SavedState {
     /// With the held jobs in their queues, if the stream has returned them.
     pub keys: u64,
     pub digests: Digests,
@@ -111,7 +111,7 @@ impl Sums {
 
 /// What a whole snapshot holds.
 #[derive(Clone, Copy)]
-pub(crate) struct SnapshotSummary {
+pub struct SnapshotSummary {
     pub keys: u64,
     pub digest: u64,
     pub applied: Index,
@@ -136,7 +136,7 @@ struct Section {
 }
 
 #[derive(Default)]
-pub(crate) struct KeyStream {
+pub struct KeyStream {
     unread: Vec<u8>,
     head: Option<Head>,
     sections: VecDeque<Section>,

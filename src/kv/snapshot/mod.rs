@@ -61,7 +61,6 @@ use super::collections::{CollectionLoader, SLOT_BYTES};
 use super::entry::blobs::next_field;
 use super::entry::level::{check_members, members_count_versions};
 use super::history::{HistoryLimits, HistoryLoader};
-use super::indexes::Indexes;
 use super::lifetime::shift::Setback;
 use super::machine::session::{SESSION_VALUE_BYTES_MAX, Sessions};
 use super::redis::{DATABASES, Db, USUAL_DATABASES};
@@ -71,10 +70,10 @@ use super::{
     Definitions, FIRST_LEVEL, Functions, LARGE_LEVEL, Leases, Machine, Queues, Settings, Stay,
     Store, Users,
 };
-use crate::kv::rules::{LOGGED_SETTINGS, SAVED_CREATIONS, SAVED_HISTORY};
-use crate::raft::payload::{put_membership, read_membership};
-use crate::raft::{INDEX_MAX, Index, Membership, NodeId};
-use crate::util::codec::{Malformed, Reader, put_bool, put_sized, put_u8, put_u16, put_u64};
+use crate::rules::{LOGGED_SETTINGS, SAVED_CREATIONS, SAVED_HISTORY};
+use raftkv_raft::payload::{put_membership, read_membership};
+use raftkv_raft::{INDEX_MAX, Index, Membership, NodeId};
+use raftkv_util::codec::{Malformed, Reader, put_bool, put_sized, put_u8, put_u16, put_u64};
 use std::rc::Rc;
 
 /// The format version of the state in snapshots and backups.
@@ -281,7 +280,7 @@ pub struct Loader {
     databases: usize,
     history: HistoryLoader,
     /// For the caller that feeds it: what the process may use.
-    pub(crate) memory_limit: Option<usize>,
+    pub memory_limit: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -307,12 +306,12 @@ struct Head {
 
 impl Loader {
     /// A loader that also keeps the history in the snapshot, within these limits.
-    pub(crate) fn with_history(limits: HistoryLimits) -> Self {
+    pub fn with_history(limits: HistoryLimits) -> Self {
         Loader { history: HistoryLoader::within(limits), ..Loader::default() }
     }
 
     /// The size of the store so far.
-    pub(crate) fn stored_bytes(&self) -> usize {
+    pub fn stored_bytes(&self) -> usize {
         self.store.stored_bytes() + self.collections.unfinished_bytes()
     }
 
@@ -425,7 +424,7 @@ impl Loader {
         if let Some(creations) = head.creations {
             machine.store().creations.replace(creations);
         }
-        machine.indexes = Indexes::of(definitions);
+        machine.indexes.define(definitions);
         (machine.functions, machine.queues) = (functions, queues);
         machine.count_holds();
         Ok(match self.history.finish(machine.store().revision())? {
@@ -442,7 +441,7 @@ enum Incomplete {
 
 /// The members in the first bytes of a snapshot. `None`: that needs more of them.
 #[cfg(feature = "server")]
-pub(crate) fn members_of_snapshot(bytes: &[u8]) -> Result<Option<Membership>, Malformed> {
+pub fn members_of_snapshot(bytes: &[u8]) -> Result<Option<Membership>, Malformed> {
     match read_head(&mut Reader::new(bytes)) {
         Ok(head) => Ok(Some(Membership::clone(&head.membership))),
         Err(Incomplete::NeedMore) => Ok(None),

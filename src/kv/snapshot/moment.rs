@@ -3,10 +3,10 @@
 
 use super::keys::SavedKey;
 use super::returns::Returns;
-use crate::kv::collections::{Collection, Type};
-use crate::kv::redis::Db;
-use crate::kv::table::{ALL_KEYS, Pin, PinKind};
-use crate::kv::{EntryMoment, Key, Machine, Store};
+use crate::collections::{Collection, Type};
+use crate::redis::Db;
+use crate::table::{ALL_KEYS, Pin, PinKind};
+use crate::{EntryMoment, Key, Machine, Store};
 use std::collections::{BTreeSet, VecDeque};
 
 const PIN_IS_FIRM: &str = "a firm pin keeps its table";

@@ -2,8 +2,8 @@
 //! connections, so nobody could confirm them. Only the keys that this changes are kept in memory.
 
 use super::keys::SavedKey;
-use crate::kv::redis::Db;
-use crate::kv::{
+use crate::redis::Db;
+use crate::{
     Data, EntryMoment, FeatureLevel, Holder, Key, PARKED_PREFIX, Queues, Stay, Store, Stored,
 };
 use std::collections::BTreeSet;

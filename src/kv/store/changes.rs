@@ -2,7 +2,7 @@
 //! or removes. The count is no part of the state, and starts anew with each process.
 
 use super::Store;
-use crate::raft::Index;
+use raftkv_raft::Index;
 use std::fmt;
 
 #[derive(Default, Clone, Copy)]
@@ -17,21 +17,21 @@ impl fmt::Debug for ChangeCount {
 
 impl Store {
     /// Of all databases.
-    pub(crate) fn changes(&self) -> u64 {
+    pub fn changes(&self) -> u64 {
         self.databases().map(|(_, store)| store.changes.0).sum()
     }
 
     #[inline]
-    pub(in crate::kv) fn count_changes(&mut self, count: usize) {
+    pub(crate) fn count_changes(&mut self, count: usize) {
         self.changes.0 += count as u64;
     }
 
     /// Like [`Store::remove_key`], for a key that expires or is evicted. Redis counts neither.
-    pub(in crate::kv) fn remove_uncounted(&mut self, key: &[u8], at: Index) -> bool {
+    pub(crate) fn remove_uncounted(&mut self, key: &[u8], at: Index) -> bool {
         self.uncounted(|store| store.remove_key(key, at))
     }
 
-    pub(in crate::kv) fn uncounted<T>(&mut self, write: impl FnOnce(&mut Store) -> T) -> T {
+    pub(crate) fn uncounted<T>(&mut self, write: impl FnOnce(&mut Store) -> T) -> T {
         let changes = self.changes;
         let result = write(self);
         self.changes = changes;

@@ -14,10 +14,10 @@
 //! ```
 
 use super::{Note, Store};
-use crate::kv::redis::Db;
-use crate::kv::rules::SAVED_CREATIONS;
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader, put_sized, put_u32, put_u64};
+use crate::redis::Db;
+use crate::rules::SAVED_CREATIONS;
+use raftkv_raft::Index;
+use raftkv_util::codec::{Malformed, Reader, put_sized, put_u32, put_u64};
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -31,12 +31,12 @@ const ENCODED_CREATION_BYTES: usize = size_of::<Index>() + size_of::<u32>();
 const ABSENT: Index = 1 << 63;
 
 /// The version to watch for a key that did not exist after the entry with this log index.
-pub(crate) fn version_of_absent_key(index: Index) -> Index {
+pub fn version_of_absent_key(index: Index) -> Index {
     ABSENT | index
 }
 
 /// The index in such a version. No key has ever matched the highest version, and that stays so.
-pub(crate) fn absent_since(version: Index) -> Option<Index> {
+pub fn absent_since(version: Index) -> Option<Index> {
     version.checked_sub(ABSENT).filter(|_| version != Index::MAX)
 }
 
@@ -50,7 +50,7 @@ struct Creation {
 
 /// All databases share it.
 #[derive(Default)]
-pub(in crate::kv) struct Creations {
+pub(crate) struct Creations {
     ring: VecDeque<Creation>,
     /// The ring has all creations of later entries.
     complete_after: Index,
@@ -154,7 +154,7 @@ impl fmt::Debug for Creations {
 
 impl Store {
     /// Whether a transaction that watches this version of a key may go on. Call it on database 0.
-    pub(crate) fn is_unchanged(&self, db: Db, key: &[u8], version: Index) -> bool {
+    pub fn is_unchanged(&self, db: Db, key: &[u8], version: Index) -> bool {
         let found = self.database(db).map_or(0, |it| it.watched_version(key));
         found == version
             || (found == 0
@@ -163,7 +163,7 @@ impl Store {
     }
 
     /// Whether an entry after this log index may have created the key.
-    pub(crate) fn may_have_created(&self, db: Db, key: &[u8], after: Index) -> bool {
+    pub fn may_have_created(&self, db: Db, key: &[u8], after: Index) -> bool {
         self.creations.borrow().may_have(hash_of(db, key), after)
     }
 
@@ -193,13 +193,13 @@ impl Store {
     }
 
     /// The hashes of the keys that the present entry has created so far.
-    pub(in crate::kv) fn present_creations(&self) -> BTreeSet<u32> {
+    pub(crate) fn present_creations(&self) -> BTreeSet<u32> {
         self.creations.borrow().present.iter().copied().collect()
     }
 
     /// The entry with this log index has ended.
     #[inline]
-    pub(in crate::kv) fn settle_creations(&self, index: Index) {
+    pub(crate) fn settle_creations(&self, index: Index) {
         let mut creations = self.creations.borrow_mut();
         if !creations.present.is_empty() {
             creations.end_entry(index);

@@ -2,9 +2,9 @@
 //! and a history. It owns a further store for each of the others, up to the highest one that was used.
 
 use super::{Store, Table};
-use crate::kv::collections::{Digests, SLOT_BYTES, Slot};
-use crate::kv::redis::Db;
-use crate::raft::Index;
+use crate::collections::{Digests, SLOT_BYTES, Slot};
+use crate::redis::Db;
+use raftkv_raft::Index;
 use std::fmt;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -15,7 +15,7 @@ pub(super) struct Others(pub Vec<Store>);
 impl Store {
     /// `None`: it was never used.
     #[inline]
-    pub(crate) fn database(&self, db: Db) -> Option<&Store> {
+    pub fn database(&self, db: Db) -> Option<&Store> {
         match usize::from(db).checked_sub(1) {
             None => Some(self),
             Some(at) => self.others.0.get(at),
@@ -24,7 +24,7 @@ impl Store {
 
     /// If a transaction is open, it includes this database from now on.
     #[inline]
-    pub(crate) fn database_mut(&mut self, db: Db) -> &mut Store {
+    pub fn database_mut(&mut self, db: Db) -> &mut Store {
         let Some(at) = usize::from(db).checked_sub(1) else { return self };
         while self.others.0.len() <= at {
             let mut other = Store::scratch();
@@ -41,35 +41,35 @@ impl Store {
     }
 
     /// Each database that was used, with its number.
-    pub(crate) fn databases(&self) -> impl Iterator<Item = (Db, &Store)> {
+    pub fn databases(&self) -> impl Iterator<Item = (Db, &Store)> {
         (0..).zip(std::iter::once(self).chain(&self.others.0))
     }
 
     /// The databases up to the highest one that has keys. Unlike [`Store::databases`], these are the
     /// same at every node: one that has loaded a snapshot does not know which others were used before.
-    pub(crate) fn saved_databases(&self) -> impl Iterator<Item = &Store> {
+    pub fn saved_databases(&self) -> impl Iterator<Item = &Store> {
         let highest = self.others.0.iter().rposition(|other| other.key_count() > 0);
         std::iter::once(self).chain(&self.others.0[..highest.map_or(0, |at| at + 1)])
     }
 
     /// The keys of all types in this database.
-    pub(crate) fn key_count(&self) -> usize {
+    pub fn key_count(&self) -> usize {
         self.len() + self.collections.len()
     }
 
     /// The key with this rank below [`Store::key_count`]. Collections come before strings.
-    pub(crate) fn key_at(&self, rank: usize) -> Option<&[u8]> {
+    pub fn key_at(&self, rank: usize) -> Option<&[u8]> {
         let of_string = || self.strings.at(rank - self.collections.len());
         self.collections.at(rank).or_else(of_string).map(|record| record.key)
     }
 
     /// The keys of all types in all databases.
-    pub(crate) fn total_keys(&self) -> usize {
+    pub fn total_keys(&self) -> usize {
         self.databases().map(|(_, store)| store.key_count()).sum()
     }
 
     /// How many keys of this database expire, and the mean of their times in milliseconds of Unix time.
-    pub(crate) fn expiry_figures(&self) -> (usize, Option<u64>) {
+    pub fn expiry_figures(&self) -> (usize, Option<u64>) {
         let (strings, collections) = (self.strings.totals(), self.collections.totals());
         let keys = strings.expiring + collections.expiring;
         (
@@ -81,12 +81,12 @@ impl Store {
     }
 
     /// How many keys of all types in all databases expire.
-    pub(crate) fn total_expiring(&self) -> usize {
+    pub fn total_expiring(&self) -> usize {
         self.databases().map(|(_, store)| store.expiry_figures().0).sum()
     }
 
     /// The bytes of their names and values. A collection counts with its length in a snapshot.
-    pub(crate) fn total_bytes(&self) -> usize {
+    pub fn total_bytes(&self) -> usize {
         let own = |it: &Store| {
             it.bytes() + it.collections.totals().bytes + it.collections.len() * SLOT_BYTES
         };
@@ -136,18 +136,18 @@ impl Store {
     }
 
     /// See [`Table::settle_hashes`].
-    pub(in crate::kv) fn settle_hashes(&mut self) {
+    pub(crate) fn settle_hashes(&mut self) {
         self.strings.settle_hashes();
         self.others.0.iter_mut().for_each(Store::settle_hashes);
     }
 
-    pub(in crate::kv) fn flush_all(&mut self, at: Index) {
+    pub(crate) fn flush_all(&mut self, at: Index) {
         (0..=self.others.0.len()).for_each(|db| self.database_mut(db as Db).flush(at));
     }
 }
 
 /// What a database with keys, other than database 0, adds to the digest of the store.
-pub(in crate::kv) fn digests_of_database(db: Db, of_keys: Digests) -> Digests {
+pub(crate) fn digests_of_database(db: Db, of_keys: Digests) -> Digests {
     let bytes = db.to_be_bytes();
     let name = bytes.strip_prefix(&[0]).unwrap_or(&bytes);
     Digests { old: xxh3_64_with_seed(name, of_keys.old), new: xxh3_64_with_seed(name, of_keys.new) }

@@ -1,9 +1,9 @@
 //! Keys and fields of hashes whose expiry time has come. They are *due* until an entry removes them.
 
 use super::{Data, EventClass, Held, Key, Store, Stored};
-use crate::kv::collections::Type;
-use crate::kv::redis::Db;
-use crate::kv::{EXPIRED_PER_ENTRY_MAX, EntryMoment, LOOK_AHEAD_KEYS};
+use crate::collections::Type;
+use crate::redis::Db;
+use crate::{EXPIRED_PER_ENTRY_MAX, EntryMoment, LOOK_AHEAD_KEYS};
 
 /// The most due keys or fields that one read looks at, to find out whether its answer depends on them.
 const EXAMINED_ITEMS_MAX: usize = 10_000;
@@ -32,19 +32,19 @@ impl Store {
     }
 
     /// Whether a key of this name, or one of its fields, is due in any database.
-    pub(crate) fn is_due(&self, key: &[u8], now_ms: u64) -> bool {
+    pub fn is_due(&self, key: &[u8], now_ms: u64) -> bool {
         let has_any = |store: &&Store| store.next_own_expiry().is_some_and(|at| at <= now_ms);
         let mut databases = self.databases().map(|(_, store)| store).filter(has_any);
         databases.any(|store| store.is_due_here(key, now_ms))
     }
 
     /// Whether this database has such a key, and it or one of its fields is due.
-    pub(crate) fn is_due_here(&self, key: &[u8], now_ms: u64) -> bool {
+    pub fn is_due_here(&self, key: &[u8], now_ms: u64) -> bool {
         self.record(key).is_some_and(|record| record.is_due(now_ms))
     }
 
     /// Whether a string of this database from `start` on, and before `end`, may be due.
-    pub(crate) fn may_have_due_in(&self, start: &[u8], end: Option<&[u8]>, now_ms: u64) -> bool {
+    pub fn may_have_due_in(&self, start: &[u8], end: Option<&[u8]>, now_ms: u64) -> bool {
         let due = self.strings.due(now_ms).map(|record| record.key);
         let is_inside = |key: &[u8]| start <= key && end.is_none_or(|end| key < end);
         due.enumerate().any(|(count, key)| count >= EXAMINED_ITEMS_MAX || is_inside(key))
@@ -52,7 +52,7 @@ impl Store {
 
     /// A scratch whose database `db` has these keys as they will be once nothing is due. `None`: that
     /// takes too long to find out.
-    pub(crate) fn without_due(&self, db: Db, keys: &[Key], now_ms: u64) -> Option<Store> {
+    pub fn without_due(&self, db: Db, keys: &[Key], now_ms: u64) -> Option<Store> {
         let mut scratch = Store::scratch();
         let Some(source) = self.database(db) else { return Some(scratch) };
         scratch.agreed_level = self.agreed_level;
@@ -63,7 +63,7 @@ impl Store {
     }
 
     /// How many keys and fields of all databases are due. It stops counting at `count_max`.
-    pub(crate) fn count_due(&self, now_ms: u64, count_max: usize) -> usize {
+    pub fn count_due(&self, now_ms: u64, count_max: usize) -> usize {
         let mut count = 0;
         for (_, store) in self.databases() {
             for record in store.strings.due(now_ms).chain(store.collections.due(now_ms)) {
@@ -83,7 +83,7 @@ impl Store {
     /// Removes up to `items_max` due keys and fields from all databases, the earliest of each first.
     /// With a `name`, it removes only from the keys of that name. Returns how many keys it has removed,
     /// and whether more may be due.
-    pub(in crate::kv) fn remove_due(
+    pub(crate) fn remove_due(
         &mut self,
         name: Option<&[u8]>,
         items_max: u32,
@@ -91,7 +91,7 @@ impl Store {
     ) -> (i64, bool) {
         let (mut left, mut keys) = (items_max, 0);
         for db in 0..self.databases().count() {
-            let store = self.database_mut(db as crate::kv::redis::Db);
+            let store = self.database_mut(db as crate::redis::Db);
             while left > 0
                 && let Some(key) = store.next_due(name, at.now_ms)
             {
@@ -113,7 +113,7 @@ impl Store {
 
     /// Goes on until nothing is due, or until the store's work has reached `work_max`. Adds the removed
     /// keys to `keys`, and returns whether it has ended.
-    pub(in crate::kv) fn remove_all_due(
+    pub(crate) fn remove_all_due(
         &mut self,
         name: Option<&[u8]>,
         at: EntryMoment,

@@ -11,7 +11,7 @@
 use std::any::Any;
 use std::rc::Rc;
 
-pub(crate) const STRIPES: usize = 32;
+pub const STRIPES: usize = 32;
 /// Several times the allocator's largest page, so that most pages lie within one stripe.
 const STRIPE_BYTES: usize = 2 * 1024 * 1024;
 /// A larger block has pages of its own.
@@ -22,7 +22,7 @@ const VISIT_BYTES: usize = 1024;
 const ATTEMPTS_MAX: usize = 256;
 
 #[derive(Default)]
-pub(crate) struct Evacuation {
+pub struct Evacuation {
     /// How many rounds have ended.
     pub rounds: usize,
     /// The bytes of the blocks that it may still look at in this turn.

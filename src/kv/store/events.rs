@@ -4,9 +4,9 @@
 
 use super::recording::SharedRecorder;
 use super::{Key, Note, Store};
-use crate::kv::collections::Type;
-use crate::kv::redis::Db;
-use crate::raft::Index;
+use crate::collections::Type;
+use crate::redis::Db;
+use raftkv_raft::Index;
 use std::cell::RefCell;
 use std::fmt;
 use std::rc::Rc;
@@ -17,7 +17,7 @@ const EVENTS_BYTES_MIN: usize = 16 * 1024 * 1024;
 
 /// The classes of `notify-keyspace-events`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum EventClass {
+pub enum EventClass {
     Generic,
     Of(Type),
     Expired,
@@ -30,7 +30,7 @@ pub(crate) enum EventClass {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct KeyEvent {
+pub struct KeyEvent {
     /// The entry that has caused it.
     pub index: Index,
     pub db: Db,
@@ -47,7 +47,7 @@ impl KeyEvent {
 
 /// A message that an entry has published.
 #[derive(Debug, Clone)]
-pub(crate) struct LoggedMessage {
+pub struct LoggedMessage {
     pub index: Index,
     /// So many of the key events that are taken with it come before it.
     pub events_before: usize,
@@ -57,7 +57,7 @@ pub(crate) struct LoggedMessage {
 
 /// An entry that has emptied one database, or all.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Flush {
+pub struct Flush {
     pub index: Index,
     pub db: Option<Db>,
     pub keys: usize,
@@ -169,7 +169,7 @@ impl Events {
 
 impl Store {
     #[inline]
-    pub(in crate::kv) fn note_event(&mut self, class: EventClass, name: &'static str, key: &[u8]) {
+    pub(crate) fn note_event(&mut self, class: EventClass, name: &'static str, key: &[u8]) {
         let is_news = class == EventClass::Of(Type::Stream);
         self.events.published.has_news |= is_news;
         if self.is_recording() && (is_news || self.keeps_events()) {
@@ -182,7 +182,7 @@ impl Store {
         }
     }
 
-    pub(in crate::kv) fn note_message(&mut self, channel: &[u8], message: &[u8]) {
+    pub(crate) fn note_message(&mut self, channel: &[u8], message: &[u8]) {
         self.add_note_with(channel, message, Note::Message);
         let Events { kept, published, .. } = &mut self.events;
         published.has_news = true;
@@ -195,7 +195,7 @@ impl Store {
 
     /// This entry is about to empty that database, or all.
     #[cold]
-    pub(in crate::kv) fn note_flush(&mut self, db: Option<Db>) {
+    pub(crate) fn note_flush(&mut self, db: Option<Db>) {
         let keys = db.map_or(self.total_keys(), |db| self.database(db).map_or(0, Store::key_count));
         let Published { flushes, index, .. } = &mut self.events.published;
         if keys > 0 {
@@ -206,32 +206,29 @@ impl Store {
 
     #[cfg(feature = "server")]
     #[inline]
-    pub(crate) fn newest_flushes(&self) -> &[Flush] {
+    pub fn newest_flushes(&self) -> &[Flush] {
         &self.events.published.flushes
     }
 
     /// Whether something was published, or added to a stream, since the last call.
     #[inline]
-    pub(in crate::kv) fn take_has_published(&mut self) -> bool {
+    pub(crate) fn take_has_published(&mut self) -> bool {
         std::mem::take(&mut self.events.published.has_news)
     }
 
-    pub(crate) fn keeps_messages(&self) -> bool {
+    pub fn keeps_messages(&self) -> bool {
         self.events.published.messages.is_some()
     }
 
     /// Like [`Store::take_events`], but messages are never too many: their entries are in memory anyway.
     #[inline]
-    pub(in crate::kv) fn take_messages(
-        &mut self,
-        keeps_listening: bool,
-    ) -> Option<Vec<LoggedMessage>> {
+    pub(crate) fn take_messages(&mut self, keeps_listening: bool) -> Option<Vec<LoggedMessage>> {
         std::mem::replace(&mut self.events.published.messages, keeps_listening.then(Vec::new))
     }
 
     /// The events from now on belong to this entry.
     #[inline]
-    pub(in crate::kv) fn note_events_of(&mut self, index: Index) {
+    pub(crate) fn note_events_of(&mut self, index: Index) {
         self.events.published.index = index;
         if let Some(kept) = &self.events.kept {
             kept.borrow_mut().index = index;
@@ -240,7 +237,7 @@ impl Store {
 
     /// The next events may borrow `spare_bytes`. The node has `unused_bytes` below its limit.
     #[inline]
-    pub(crate) fn lend_to_events(&self, spare_bytes: usize, unused_bytes: usize) {
+    pub fn lend_to_events(&self, spare_bytes: usize, unused_bytes: usize) {
         if let Some(kept) = self.events.kept.as_ref().filter(|it| it.borrow().bytes == 0) {
             let least = (unused_bytes / 2).clamp(EVENTS_BYTES_MIN / 8, EVENTS_BYTES_MIN);
             kept.borrow_mut().bytes_max = Some(least.max(spare_bytes));
@@ -248,7 +245,7 @@ impl Store {
     }
 
     /// Visits the events of the entry that was applied last. Returns false if they are unknown.
-    pub(crate) fn visit_events_of(&self, index: Index, visit: impl FnMut(&KeyEvent)) -> bool {
+    pub fn visit_events_of(&self, index: Index, visit: impl FnMut(&KeyEvent)) -> bool {
         let Some(kept) = self.events.kept.as_ref().map(|kept| kept.borrow()) else { return false };
         let own = kept.events.iter().rev().take_while(|event| event.index == index).count();
         kept.events[kept.events.len() - own..].iter().for_each(visit);
@@ -257,7 +254,7 @@ impl Store {
 
     /// Whether somebody listens, or will when the recording of this scratch is installed.
     #[inline]
-    pub(crate) fn keeps_events(&self) -> bool {
+    pub fn keeps_events(&self) -> bool {
         let Events { kept, recorder, .. } = &self.events;
         kept.is_some() || recorder.as_ref().is_some_and(|it| it.borrow().has_events)
     }
@@ -265,7 +262,7 @@ impl Store {
     /// Returns the events since the last call, in order, and says whether to keep further ones. `None`:
     /// they are unknown, because nobody was listening, a snapshot has replaced the state, or they were
     /// too many.
-    pub(in crate::kv) fn take_events(&mut self, keeps_listening: bool) -> Option<Vec<KeyEvent>> {
+    pub(crate) fn take_events(&mut self, keeps_listening: bool) -> Option<Vec<KeyEvent>> {
         let taken = self.events.kept.as_ref().map(|kept| kept.take());
         if keeps_listening != self.keeps_events() {
             self.events.kept = keeps_listening.then(Rc::default);

@@ -4,22 +4,22 @@
 //! on, because its pins move with the tables.
 
 use super::{EventClass, Store};
-use crate::kv::redis::Db;
-use crate::kv::rules::EXCHANGED_TABLES;
-use crate::raft::Index;
+use crate::redis::Db;
+use crate::rules::EXCHANGED_TABLES;
+use raftkv_raft::Index;
 use std::mem::swap;
 
 /// Two databases with no more keys together move them one by one. Part of the log's format.
 const MOVED_KEYS_MAX: usize = 1024;
 
 impl Store {
-    pub(in crate::kv) fn may_exchange_tables(&self) -> bool {
+    pub(crate) fn may_exchange_tables(&self) -> bool {
         self.total_keys() > MOVED_KEYS_MAX
     }
 
     /// Returns false, and does nothing, if the keys have to move one by one. The databases must differ.
     #[cold]
-    pub(in crate::kv) fn exchange_tables(&mut self, mut dbs: [Db; 2], at: Index) -> bool {
+    pub(crate) fn exchange_tables(&mut self, mut dbs: [Db; 2], at: Index) -> bool {
         dbs.sort_unstable();
         let both = || dbs.iter().filter_map(|db| self.database(*db));
         if self.agreed_level < EXCHANGED_TABLES
@@ -53,11 +53,11 @@ impl Store {
     }
 
     /// The last entry that has exchanged tables; 0 if none has.
-    pub(crate) fn exchanged_at(&self) -> Index {
+    pub fn exchanged_at(&self) -> Index {
         self.exchanged_at
     }
 
-    pub(in crate::kv) fn set_exchanged_at(&mut self, at: Index) {
+    pub(crate) fn set_exchanged_at(&mut self, at: Index) {
         self.exchanged_at = at;
         for other in &mut self.others.0 {
             other.exchanged_at = at;

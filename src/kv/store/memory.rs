@@ -1,10 +1,10 @@
 //! Gives memory back, a bounded amount in each turn.
 
 use super::{Store, TableKind};
-use crate::kv::redis::Db;
-use crate::kv::store::evacuation::Evacuation;
-use crate::kv::table::{Pin, Table, TablePart};
-use crate::kv::{Data, FreeBudget};
+use crate::redis::Db;
+use crate::store::evacuation::Evacuation;
+use crate::table::{Pin, Table, TablePart};
+use crate::{Data, FreeBudget};
 use std::fmt;
 
 #[derive(Default)]
@@ -35,7 +35,7 @@ impl fmt::Debug for Reclaimed {
 }
 
 impl Store {
-    pub(in crate::kv) fn set_held_bytes(&mut self, bytes: usize) {
+    pub(crate) fn set_held_bytes(&mut self, bytes: usize) {
         self.reclaimed.held_bytes = bytes;
     }
 
@@ -56,19 +56,19 @@ impl Store {
     }
 
     /// The table of a pin in any database. `None`: the pin is lost.
-    pub(in crate::kv) fn table_of(&self, pin: &Pin) -> Option<&Table> {
+    pub(crate) fn table_of(&self, pin: &Pin) -> Option<&Table> {
         self.all_tables().find(|table| table.has_pin(pin))
     }
 
     /// The same without a search of all databases, unless the table has left `db` since it was pinned.
-    pub(in crate::kv) fn table_from(&self, db: Db, pin: &Pin) -> Option<&Table> {
+    pub(crate) fn table_from(&self, db: Db, pin: &Pin) -> Option<&Table> {
         let mut present =
             self.database(db).into_iter().flat_map(|it| [&it.strings, &it.collections]);
         present.find(|table| table.has_pin(pin)).or_else(|| self.table_of(pin))
     }
 
     /// Frees another store little by little, like flushed items.
-    pub(in crate::kv) fn free_slowly(&mut self, mut other: Store) {
+    pub(crate) fn free_slowly(&mut self, mut other: Store) {
         self.history.succeed(std::mem::take(&mut other.history));
         self.views = std::mem::take(&mut other.views);
         self.changes.0 += other.changes();
@@ -85,7 +85,7 @@ impl Store {
     }
 
     /// Frees some of the memory that the store no longer uses.
-    pub(in crate::kv) fn free_some(&mut self, mut budget: FreeBudget) {
+    pub(crate) fn free_some(&mut self, mut budget: FreeBudget) {
         self.free_own(&mut budget);
         for other in &mut self.others.0 {
             other.free_own(&mut budget);
@@ -108,33 +108,33 @@ impl Store {
     /// Whether the next turn will free more. Garbage that a reader or a transaction keeps does not
     /// count.
     #[inline]
-    pub(crate) fn is_freeing(&self) -> bool {
+    pub fn is_freeing(&self) -> bool {
         self.reclaimed.is_freeing
     }
 
     /// A command takes the collections that it edits out of the store. So between its slices, the store
     /// is at least as large as it was at the end of the turn before.
     #[inline]
-    pub(in crate::kv) fn keep_size(&mut self, is_paused: bool) {
+    pub(crate) fn keep_size(&mut self, is_paused: bool) {
         self.reclaimed.stored_bytes_min = if is_paused { self.reclaimed.settled_bytes } else { 0 };
     }
 
     /// Indexes count as a part of the store, so that its limits and eviction see them.
-    pub(in crate::kv) fn set_index_bytes(&mut self, bytes: usize) {
+    pub(crate) fn set_index_bytes(&mut self, bytes: usize) {
         self.reclaimed.index_bytes = bytes;
     }
 
-    pub(in crate::kv) fn set_reserved_bytes(&mut self, bytes: usize) {
+    pub(crate) fn set_reserved_bytes(&mut self, bytes: usize) {
         self.reclaimed.reserved_bytes = bytes;
     }
 
     /// The memory that the indexes do not have now, but will need.
     #[inline]
-    pub(crate) fn reserved_bytes(&self) -> usize {
+    pub fn reserved_bytes(&self) -> usize {
         self.reclaimed.reserved_bytes
     }
 
-    pub(crate) fn index_bytes(&self) -> usize {
+    pub fn index_bytes(&self) -> usize {
         self.reclaimed.index_bytes
     }
 
@@ -173,7 +173,7 @@ impl Store {
     }
 
     /// What becomes free without a delete: garbage, and the old versions that readers keep.
-    pub(crate) fn reclaimable_bytes(&self) -> usize {
+    pub fn reclaimable_bytes(&self) -> usize {
         let of_collections: usize =
             self.databases().map(|(_, it)| it.garbage.collection_bytes()).sum();
         self.garbage_bytes()
@@ -182,7 +182,7 @@ impl Store {
     }
 
     /// Goes on with the present round of `evacuation.rs`. Returns whether that round has ended.
-    pub(in crate::kv) fn evacuate(&mut self, budget_bytes: &mut usize, with_history: bool) -> bool {
+    pub(crate) fn evacuate(&mut self, budget_bytes: &mut usize, with_history: bool) -> bool {
         let Reclaimed { evacuation, evacuated: (number, part), history_page, .. } =
             &mut self.reclaimed;
         let others = self.others.0.iter_mut().flat_map(|it| [&mut it.strings, &mut it.collections]);

@@ -25,30 +25,31 @@ mod views;
 
 pub(super) use super::table::Data;
 pub(super) use creations::Creations;
-pub(crate) use creations::{absent_since, version_of_absent_key};
+pub use creations::{absent_since, version_of_absent_key};
 #[cfg(feature = "server")]
-pub(crate) use events::Flush;
-pub(crate) use events::{EventClass, KeyEvent, LoggedMessage};
-pub(crate) use recording::{Recording, WrittenKey};
-pub(in crate::kv) use reserve::{Certainty, Reserve};
+pub use events::Flush;
+pub use events::{EventClass, KeyEvent, LoggedMessage};
+pub(crate) use recording::Recording;
+pub use recording::WrittenKey;
+pub(crate) use reserve::{Certainty, Reserve};
 pub(crate) use scan::Scanned;
-pub(crate) use scratch::Held;
-pub(in crate::kv) use typed::ShortEdit;
-pub(crate) use typed::{CollectionSize, Stored};
+pub use scratch::Held;
+pub(crate) use typed::ShortEdit;
+pub use typed::{CollectionSize, Stored};
 pub(super) use views::View;
 
 use super::bulk_load::Intake;
 use super::costs::units::{BYTES_PER_WORK, OP_WORK};
 use super::history::{CollectionEffect, Effect, KeptChange, KeptItem, KeptValue};
-use super::store::ordered::head_of;
 use super::table::{Garbage, Item, KeyBounds, KeyRecord, Meta, Table};
 use super::{FeatureLevel, History, Key, KeyStat, LeaseId, Leases, Stay, Value};
-use crate::kv::rules::{LEASES_OF_ANY_SIZE, ORDERED_DIGEST};
-use crate::raft::Index;
+use crate::rules::{LEASES_OF_ANY_SIZE, ORDERED_DIGEST};
 use changes::ChangeCount;
 use databases::Others;
 use events::Events;
 use memory::Reclaimed;
+use raftkv_raft::Index;
+use raftkv_util::sorting::head_of;
 use recording::Note;
 use saving::Saving;
 use std::cell::RefCell;
@@ -85,7 +86,7 @@ pub struct Store {
     /// The present entry has flushed database 0, which ends its search indexes.
     pub(super) is_flushed: bool,
     /// While a slice of a long entry is applied: its bytes, which its commands share.
-    pub(super) long_entry: Option<crate::raft::Bytes>,
+    pub(super) long_entry: Option<raftkv_raft::Bytes>,
 }
 
 /// The work of all entries so far. It is not part of the state, because a node may have got that from a
@@ -100,7 +101,7 @@ impl fmt::Debug for Meter {
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(in crate::kv) struct Revisions {
+pub(crate) struct Revisions {
     /// The newest entry that has changed a key.
     pub newest: Index,
     /// The oldest revision that clients have not given up.
@@ -123,18 +124,18 @@ enum Written {
 
 impl Store {
     #[inline]
-    pub(crate) fn strings(&self) -> &Table {
+    pub fn strings(&self) -> &Table {
         &self.strings
     }
 
     #[inline(always)]
-    pub(crate) fn string(&self, key: &[u8]) -> Option<KeyRecord<'_>> {
+    pub fn string(&self, key: &[u8]) -> Option<KeyRecord<'_>> {
         self.strings.get(key)
     }
 
     /// The value of a string as one slice. For a rope, that takes a copy until the next turn has ended.
     #[inline(always)]
-    pub(crate) fn bytes_of<'a>(&'a self, record: KeyRecord<'a>) -> &'a [u8] {
+    pub fn bytes_of<'a>(&'a self, record: KeyRecord<'a>) -> &'a [u8] {
         record.shared_value().map_or_else(|bytes| bytes, |value| self.strings.bytes_of(value))
     }
 
@@ -172,11 +173,11 @@ impl Store {
     }
 
     /// The keys of a lease, without a copy. `None`: it has none.
-    pub(crate) fn leased(&self, id: LeaseId) -> Option<&std::collections::BTreeSet<Key>> {
+    pub fn leased(&self, id: LeaseId) -> Option<&std::collections::BTreeSet<Key>> {
         self.strings.keys_of_lease(id)
     }
 
-    pub(crate) fn lease_of(&self, key: &[u8]) -> Option<LeaseId> {
+    pub fn lease_of(&self, key: &[u8]) -> Option<LeaseId> {
         self.string(key)?.stay().lease()
     }
 
@@ -195,7 +196,7 @@ impl Store {
         u64::try_from(self.strings.totals().expiry_sum.checked_div(self.expiring() as u128)?).ok()
     }
 
-    pub(crate) fn is_worth_prefetching(&self) -> bool {
+    pub fn is_worth_prefetching(&self) -> bool {
         self.strings.is_worth_prefetching() || self.collections.is_worth_prefetching()
     }
 
@@ -272,7 +273,7 @@ impl Store {
 
     /// The feature level on which the members have agreed.
     #[inline]
-    pub(crate) fn agreed_level(&self) -> FeatureLevel {
+    pub fn agreed_level(&self) -> FeatureLevel {
         self.agreed_level
     }
 

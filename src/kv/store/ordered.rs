@@ -1,16 +1,7 @@
 //! Helpers for keys in order.
 
-/// The first eight bytes of a key, filled up with zeros. Keys with different heads have their order.
-#[inline]
-pub(in crate::kv) fn head_of(key: &[u8]) -> u64 {
-    match key.first_chunk() {
-        Some(bytes) => u64::from_be_bytes(*bytes),
-        None => key.iter().zip((0..8).rev()).map(|(byte, at)| u64::from(*byte) << (8 * at)).sum(),
-    }
-}
-
 /// Two ordered sequences as one.
-pub(crate) fn merged<T>(
+pub fn merged<T>(
     one: impl Iterator<Item = T>,
     other: impl Iterator<Item = T>,
     is_before: impl Fn(&T, &T) -> bool,

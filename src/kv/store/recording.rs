@@ -10,11 +10,11 @@
 //! replicas differ, and a recording can be dropped at any time.
 
 use super::{EventClass, Held, Store, Written};
-use crate::kv::collections::Slot;
-use crate::kv::history::{CollectionEffect, KeptValue};
-use crate::kv::redis::Db;
-use crate::kv::{FeatureLevel, Key, Stay, Value};
-use crate::raft::Index;
+use crate::collections::Slot;
+use crate::history::{CollectionEffect, KeptValue};
+use crate::redis::Db;
+use crate::{FeatureLevel, Key, Stay, Value};
+use raftkv_raft::Index;
 use std::cell::RefCell;
 use std::ops::Range;
 use std::rc::Rc;
@@ -121,7 +121,7 @@ impl Recorder {
 
 /// A key, and what it holds after a script or an entry.
 #[derive(Debug, Clone)]
-pub(crate) struct WrittenKey {
+pub struct WrittenKey {
     pub db: Db,
     pub key: Key,
     pub held: Held,
@@ -130,7 +130,7 @@ pub(crate) struct WrittenKey {
 }
 
 #[derive(Debug)]
-pub(crate) struct Recording {
+pub struct Recording {
     notes: Notes,
     written: Vec<WrittenKey>,
     has_events: bool,
@@ -142,14 +142,14 @@ pub(crate) struct Recording {
 /// On a scratch.
 impl Store {
     /// A scratch that can record what is done to it.
-    pub(crate) fn recording_scratch() -> Self {
+    pub fn recording_scratch() -> Self {
         let mut store = Store::scratch();
         store.events.recorder = Some(Rc::default());
         store
     }
 
     /// Begins a recording for the `target`, if this scratch makes any. The scratch must be empty.
-    pub(crate) fn begin_recording(&self, target: &Store) {
+    pub fn begin_recording(&self, target: &Store) {
         if let Some(recorder) = &self.events.recorder {
             let recorder = &mut *recorder.borrow_mut();
             recorder.clear();
@@ -162,7 +162,7 @@ impl Store {
 
     /// Ends a command. One that has changed no key is no step of its entry, so no follower would have
     /// its events.
-    pub(crate) fn settle_recording(&self, has_changed_key: bool) {
+    pub fn settle_recording(&self, has_changed_key: bool) {
         if let Some(recorder) = &self.events.recorder {
             let (recorder, changes) = (&mut *recorder.borrow_mut(), self.changes());
             let has_counted = std::mem::replace(&mut recorder.settled_changes, changes) != changes;
@@ -173,14 +173,14 @@ impl Store {
     }
 
     /// For a change that no note can express, or that is undone.
-    pub(crate) fn abandon_recording(&self) {
+    pub fn abandon_recording(&self) {
         if let Some(recorder) = &self.events.recorder {
             recorder.borrow_mut().clear();
         }
     }
 
     /// `written` has all keys that have changed. `work` is that of the commands besides their changes.
-    pub(crate) fn end_recording(&self, written: &[WrittenKey], work: u64) -> Option<Recording> {
+    pub fn end_recording(&self, written: &[WrittenKey], work: u64) -> Option<Recording> {
         let recorder = &mut *self.events.recorder.as_ref()?.borrow_mut();
         let recording = recorder.is_complete.then(|| Recording {
             notes: Notes {
@@ -250,13 +250,13 @@ impl Recording {
     }
 
     /// The keys that the scratch has adopted.
-    pub(in crate::kv) fn found_keys(&self) -> impl Iterator<Item = (Db, &[u8])> {
+    pub(crate) fn found_keys(&self) -> impl Iterator<Item = (Db, &[u8])> {
         let found = self.notes.iter().filter(|it| matches!(it.3, Note::Found(_)));
         found.map(|(db, key, ..)| (db, key))
     }
 
     /// Whether the store is what the scratch has taken it for.
-    pub(in crate::kv) fn fits(&self, store: &Store) -> bool {
+    pub(crate) fn fits(&self, store: &Store) -> bool {
         self.level == store.agreed_level
             && (self.has_events || !store.keeps_events())
             && self.notes.iter().all(|(db, key, _, note)| match note {
@@ -268,7 +268,7 @@ impl Recording {
     }
 
     /// Makes the changes as the entry with this revision. The recording must [fit](Recording::fits).
-    pub(in crate::kv) fn install(self, store: &mut Store, at: Index) {
+    pub(crate) fn install(self, store: &mut Store, at: Index) {
         let work_before = store.work();
         for (db, key, value, note) in self.notes.iter() {
             if !matches!(note, Note::Found(_)) {
@@ -288,7 +288,7 @@ impl Recording {
     }
 
     /// Frees it over the next turns. It may be the last owner of a large collection.
-    pub(in crate::kv) fn discard(self, store: &mut Store) {
+    pub(crate) fn discard(self, store: &mut Store) {
         for WrittenKey { held, .. } in self.written {
             if let Held::Slot(slot) = held {
                 store.discard_collection(slot.collection);

@@ -4,14 +4,14 @@ use super::Store;
 use std::fmt;
 
 /// The memory that search indexes are going to need.
-pub(in crate::kv) struct Reserve {
+pub(crate) struct Reserve {
     pub bytes: usize,
     pub certainty: Certainty,
 }
 
 /// It is not part of the state, because each node builds its indexes at its own pace.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(in crate::kv) enum Certainty {
+pub(crate) enum Certainty {
     /// Reading a key or a failed build has shown the need.
     #[default]
     Proven,
@@ -28,19 +28,19 @@ impl fmt::Debug for Certainty {
 }
 
 impl Store {
-    pub(in crate::kv) fn set_reserve(&mut self, reserve: Reserve) {
+    pub(crate) fn set_reserve(&mut self, reserve: Reserve) {
         self.set_reserved_bytes(reserve.bytes);
         self.reserve_certainty = reserve.certainty;
     }
 
     /// Also if it is extrapolated.
     #[inline]
-    pub(crate) fn is_reserve_forecast(&self) -> bool {
+    pub fn is_reserve_forecast(&self) -> bool {
         self.reserve_certainty != Certainty::Proven
     }
 
     #[inline]
-    pub(crate) fn is_reserve_extrapolated(&self) -> bool {
+    pub fn is_reserve_extrapolated(&self) -> bool {
         self.reserve_certainty == Certainty::Extrapolated
     }
 }

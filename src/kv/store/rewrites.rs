@@ -3,10 +3,10 @@
 //! step. Likewise, it keeps only the first and the last version of a JSON document.
 
 use super::{Item, Meta, Store, Value, whole_bytes};
-use crate::kv::history::SharedAt;
-use crate::kv::strings::rope::BLOCK_BYTES;
-use crate::kv::{BUFFER_BYTES_MIN, Stay, Stored};
-use crate::raft::Index;
+use crate::history::SharedAt;
+use crate::strings::rope::BLOCK_BYTES;
+use crate::{BUFFER_BYTES_MIN, Stay, Stored};
+use raftkv_raft::Index;
 
 #[derive(Debug)]
 pub(super) struct Rewritable {
@@ -33,7 +33,7 @@ impl Store {
     /// Replaces the value of a key in place, if a command of this transaction has last changed the key,
     /// and has given it a value of the same length and lifetime. Then it returns whether the rewrites
     /// before may have copied each block already. All nodes decide both alike.
-    pub(in crate::kv) fn rewrite(
+    pub(crate) fn rewrite(
         &mut self,
         key: &[u8],
         value: &Value,
@@ -63,7 +63,7 @@ impl Store {
 
     /// Stores what a JSON command has made. Returns the length of the document that this frees, if the
     /// present transaction has made that one too. All nodes decide that alike.
-    pub(in crate::kv) fn set_document(&mut self, key: &[u8], stored: Stored, at: Index) -> usize {
+    pub(crate) fn set_document(&mut self, key: &[u8], stored: Stored, at: Index) -> usize {
         let is_own = self.undo.as_ref().is_some_and(|undo| undo.documents.contains(key));
         let old = is_own.then(|| self.collections.get(key)).flatten();
         let freed_bytes = old.and_then(|it| it.collection().document().map(<[u8]>::len));
@@ -78,7 +78,7 @@ impl Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::ChangeRef;
+    use crate::ChangeRef;
 
     #[test]
     fn rewriting_a_copy_leaves_the_history_of_its_original_alone() {

@@ -2,10 +2,10 @@
 //! which advances with the snapshot.
 
 use super::{Store, TableKind};
-use crate::kv::collections::CollectionSaver;
-use crate::kv::table::{ALL_KEYS, KeyRecord, Pin, PinKind};
-use crate::raft::Index;
-use crate::util::codec::{put_blob, put_sized, put_u64};
+use crate::collections::CollectionSaver;
+use crate::table::{ALL_KEYS, KeyRecord, Pin, PinKind};
+use raftkv_raft::Index;
+use raftkv_util::codec::{put_blob, put_sized, put_u64};
 use std::collections::VecDeque;
 
 /// What it costs to pass a key, expressed in bytes of a piece. Even a key that adds nothing to the piece
@@ -44,7 +44,7 @@ fn put_string(out: &mut Vec<u8>, record: KeyRecord<'_>, counted_since: Option<In
 
 impl Store {
     /// Freezes the present contents for `take_frozen`. `applied` is the newest entry in them.
-    pub(in crate::kv) fn freeze(&mut self, applied: Index) {
+    pub(crate) fn freeze(&mut self, applied: Index) {
         self.thaw();
         let pin_both = |store: &mut Store| {
             let counted_since = store.counted_since;
@@ -68,11 +68,11 @@ impl Store {
         self.saving = Some(Saving { collection, tables });
     }
 
-    pub(in crate::kv) fn is_frozen(&self) -> bool {
+    pub(crate) fn is_frozen(&self) -> bool {
         self.saving.is_some()
     }
 
-    pub(in crate::kv) fn thaw(&mut self) {
+    pub(crate) fn thaw(&mut self) {
         if let Some(saver) = self.saving.take().and_then(|saving| saving.collection) {
             self.discard_collection(saver.slot.collection);
         }
@@ -80,7 +80,7 @@ impl Store {
 
     /// Appends the next keys, until `out` has at least `bytes_max` bytes. Also stops after very many
     /// keys that are newer than the snapshot. Returns whether that was all.
-    pub(in crate::kv) fn take_frozen(&mut self, out: &mut Vec<u8>, bytes_max: usize) -> bool {
+    pub(crate) fn take_frozen(&mut self, out: &mut Vec<u8>, bytes_max: usize) -> bool {
         let Some(mut saving) = self.saving.take() else { return true };
         if let Some(saver) = saving.collection.take_if(|saver| saver.take(out, bytes_max)) {
             self.discard_collection(saver.slot.collection);

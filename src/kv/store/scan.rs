@@ -5,10 +5,10 @@
 //! same at every node, and the cursor is such a hash.
 
 use super::Store;
-use crate::kv::Range;
-use crate::kv::collections::Type;
-use crate::kv::store::ordered::merged;
-use crate::kv::store::scan_hash::{ScanHash, scan_hash};
+use crate::Range;
+use crate::collections::Type;
+use crate::store::ordered::merged;
+use crate::store::scan_hash::{ScanHash, scan_hash};
 
 /// So many keys of a range are hashed and sorted for each page, even for a short one. The alternative
 /// is to pass over the keys of other ranges.
@@ -17,11 +17,11 @@ const FEW_KEYS: usize = 256;
 const SORTED_KEYS_MAX: usize = 16 * 1024;
 
 /// A key as a scan meets it.
-pub(crate) type Scanned<'a> = (ScanHash, &'a [u8], Type);
+pub type Scanned<'a> = (ScanHash, &'a [u8], Type);
 
 impl Store {
     /// The keys from the cursor on, by their hashes: all of the range, and possibly others.
-    pub(crate) fn scan<'a>(
+    pub fn scan<'a>(
         &'a self,
         cursor: u64,
         Range { start, end, keys_max, .. }: &Range,

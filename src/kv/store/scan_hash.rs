@@ -3,9 +3,9 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The place of a key in a scan. Cursors go from node to node, so it must not change with a release.
-pub(crate) type ScanHash = u32;
+pub type ScanHash = u32;
 
 #[inline]
-pub(in crate::kv) fn scan_hash(key: &[u8]) -> ScanHash {
+pub(crate) fn scan_hash(key: &[u8]) -> ScanHash {
     (xxh3_64(key) >> 32) as ScanHash
 }

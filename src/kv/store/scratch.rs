@@ -1,9 +1,9 @@
 //! A small state to try out operations on, for scripts.
 
 use super::{Item, Note, Store};
-use crate::kv::collections::Slot;
-use crate::kv::{BUFFER_BYTES_MIN, Lease};
-use crate::raft::Index;
+use crate::collections::Slot;
+use crate::{BUFFER_BYTES_MIN, Lease};
+use raftkv_raft::Index;
 
 /// The memory of a scratch that has had more keys is freed.
 const SCRATCH_KEYS_KEPT: usize = 64;
@@ -12,7 +12,7 @@ const SCRATCH_GARBAGE_BYTES: usize = 1024 * 1024;
 
 /// What a key holds, with the index of its last change. A clone shares the value or the collection.
 #[derive(Debug, Clone)]
-pub(crate) enum Held {
+pub enum Held {
     /// A string, or nothing.
     Item(Option<Item>),
     Slot(Slot),
@@ -48,7 +48,7 @@ impl Held {
 }
 
 impl Store {
-    pub(crate) fn held(&self, key: &[u8]) -> Held {
+    pub fn held(&self, key: &[u8]) -> Held {
         match self.collection(key) {
             Some(slot) => Held::Slot(slot),
             None => Held::Item(self.string(key).map(|record| record.item())),
@@ -56,7 +56,7 @@ impl Store {
     }
 
     /// As [`Store::adopt`], for a key that this scratch does not have.
-    pub(crate) fn adopt_held(&mut self, key: &[u8], held: Held) {
+    pub fn adopt_held(&mut self, key: &[u8], held: Held) {
         match held {
             Held::Item(None) => {}
             Held::Item(Some(item)) => self.adopt(key, item),
@@ -68,7 +68,7 @@ impl Store {
     }
 
     /// Takes a key out of a scratch.
-    pub(crate) fn take_held(&mut self, key: &[u8]) -> Held {
+    pub fn take_held(&mut self, key: &[u8]) -> Held {
         let lookup = self.collections.look_up(key);
         if let Some(slot) = self.collections.found(lookup).map(|record| record.slot()) {
             self.collections.remove_at(lookup, key);
@@ -81,7 +81,7 @@ impl Store {
     }
 
     /// Frees the values that commands have replaced in a scratch, once they add up.
-    pub(crate) fn drop_garbage(&mut self) {
+    pub fn drop_garbage(&mut self) {
         self.strings.drop_copies();
         self.reclaimed.tables.clear();
         if self.garbage.bytes() > SCRATCH_GARBAGE_BYTES || self.garbage.items() > SCRATCH_KEYS_KEPT
@@ -91,7 +91,7 @@ impl Store {
     }
 
     /// Frees what is left in a scratch after all its keys, so many, were taken out.
-    pub(crate) fn tidy_scratch(&mut self, keys: usize) {
+    pub fn tidy_scratch(&mut self, keys: usize) {
         self.others.0.iter_mut().for_each(|other| other.tidy_scratch(keys));
         self.forget_replaced();
         if keys > SCRATCH_KEYS_KEPT {

@@ -1,18 +1,18 @@
 //! The keys of one database whatever their type: each is a string or a collection, never both.
 
 use super::{Data, EventClass, KeyRecord, Meta, Note, Store, Table, Written};
-use crate::kv::collections::{Collection, Slot, Type};
-use crate::kv::history::CollectionEffect;
-use crate::kv::redis::Db;
-use crate::kv::rules::REAL_COLLECTION_SIZES;
-use crate::kv::store::ordered::merged;
-use crate::kv::{FeatureLevel, Found, Stay};
-use crate::raft::Index;
+use crate::collections::{Collection, Slot, Type};
+use crate::history::CollectionEffect;
+use crate::redis::Db;
+use crate::rules::REAL_COLLECTION_SIZES;
+use crate::store::ordered::merged;
+use crate::{FeatureLevel, Found, Stay};
+use raftkv_raft::Index;
 use std::rc::Rc;
 
 /// What a key holds. A clone costs nothing.
 #[derive(Debug, Clone)]
-pub(crate) struct Stored {
+pub struct Stored {
     pub data: Data,
     /// Only a string can have a lease.
     pub stay: Stay,
@@ -20,7 +20,7 @@ pub(crate) struct Stored {
 
 /// What `MEMORY USAGE` reports of a collection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CollectionSize {
+pub enum CollectionSize {
     /// Its memory at this node, which may differ a little at another.
     Real,
     /// A higher figure that is the same at every node, so that the state may contain it.
@@ -38,7 +38,7 @@ impl CollectionSize {
 }
 
 /// What [`Store::edit_collection`] has done.
-pub(in crate::kv) struct ShortEdit {
+pub(crate) struct ShortEdit {
     /// How many members are added, replaced or removed. With none, the key stays as it was.
     pub members: usize,
     pub event: &'static str,
@@ -52,7 +52,7 @@ impl Stored {
 
 impl Store {
     #[inline]
-    pub(crate) fn collections(&self) -> &Table {
+    pub fn collections(&self) -> &Table {
         &self.collections
     }
 
@@ -64,26 +64,26 @@ impl Store {
     }
 
     /// The record of a key of any type.
-    pub(crate) fn record(&self, key: &[u8]) -> Option<KeyRecord<'_>> {
+    pub fn record(&self, key: &[u8]) -> Option<KeyRecord<'_>> {
         self.string(key).or_else(|| self.collections.get(key))
     }
 
     /// A small collection is copied, which [`Store::record`] avoids.
-    pub(crate) fn collection(&self, key: &[u8]) -> Option<Slot> {
+    pub fn collection(&self, key: &[u8]) -> Option<Slot> {
         self.collections.get(key).map(|record| record.slot())
     }
 
     #[inline]
-    pub(crate) fn is_collection(&self, key: &[u8]) -> bool {
+    pub fn is_collection(&self, key: &[u8]) -> bool {
         self.collections.get(key).is_some()
     }
 
-    pub(crate) fn stored(&self, key: &[u8]) -> Option<Stored> {
+    pub fn stored(&self, key: &[u8]) -> Option<Stored> {
         self.collections.get(key).or_else(|| self.string(key)).map(Stored::of)
     }
 
-    /// The result of [`crate::kv::ReadOp::Lengths`] for keys of all types.
-    pub(crate) fn lengths(&self, db: Db, keys: &[Rc<[u8]>], size: CollectionSize) -> Found {
+    /// The result of [`crate::ReadOp::Lengths`] for keys of all types.
+    pub fn lengths(&self, db: Db, keys: &[Rc<[u8]>], size: CollectionSize) -> Found {
         let length = |key: &Rc<[u8]>| {
             let record = self.database(db)?.record(key)?;
             let is_real = size == CollectionSize::Real && record.key_type() != Type::String;
@@ -94,12 +94,12 @@ impl Store {
     }
 
     /// How long a key stays, if it exists.
-    pub(crate) fn stay_of(&self, key: &[u8]) -> Option<Stay> {
+    pub fn stay_of(&self, key: &[u8]) -> Option<Stay> {
         self.record(key).map(|record| record.stay())
     }
 
     /// The keys from `start` on and before `end`, in order.
-    pub(crate) fn keys_of_all_types<'a>(
+    pub fn keys_of_all_types<'a>(
         &'a self,
         start: &[u8],
         end: Option<&[u8]>,
@@ -116,7 +116,7 @@ impl Store {
     /// As [`Store::stored`], but a large collection of this type leaves the store, so that nobody shares
     /// it while a command changes it. [`Store::set_stored`] or [`Store::take_back`] must follow in the
     /// same entry, or the key must be removed.
-    pub(in crate::kv) fn lend(&mut self, key: &[u8], key_type: Type) -> Option<Stored> {
+    pub(crate) fn lend(&mut self, key: &[u8], key_type: Type) -> Option<Stored> {
         let lookup = self.collections.look_up(key);
         let Some(record) = self.collections.found(lookup) else {
             return self.string(key).map(Stored::of);
@@ -136,7 +136,7 @@ impl Store {
     /// that becomes empty is deleted. An `edit` that returns `None` has changed nothing. Returns false
     /// if the key has another type.
     #[inline]
-    pub(in crate::kv) fn edit_collection(
+    pub(crate) fn edit_collection(
         &mut self,
         key: &[u8],
         key_type: Type,
@@ -192,7 +192,7 @@ impl Store {
     }
 
     /// Puts a lent tree in the place of its placeholder, or the other way round. Returns what was there.
-    pub(in crate::kv) fn exchange_lent(&mut self, key: &[u8], new: Collection) -> Collection {
+    pub(crate) fn exchange_lent(&mut self, key: &[u8], new: Collection) -> Collection {
         let lookup = self.collections.look_up(key);
         match self.collections.exchange(lookup, key, new) {
             Some(Data::Collection(old)) => old,
@@ -201,14 +201,14 @@ impl Store {
     }
 
     /// Exchanges the collection of a key. That does not count as a change.
-    pub(in crate::kv) fn take_back(&mut self, key: &[u8], collection: Collection) {
+    pub(crate) fn take_back(&mut self, key: &[u8], collection: Collection) {
         if let Some(slot) = self.collection(key) {
             self.put_slot(Slot { collection, ..slot });
         }
     }
 
     /// Replaces whatever the key holds.
-    pub(in crate::kv) fn set_stored(&mut self, key: &[u8], stored: Stored, at: Index) {
+    pub(crate) fn set_stored(&mut self, key: &[u8], stored: Stored, at: Index) {
         if self.keeps_events() && self.stay_of(key).is_none() {
             self.note_event(EventClass::New, "new", key);
         }
@@ -216,12 +216,7 @@ impl Store {
     }
 
     /// As [`Store::set_stored`], for callers that decide themselves about the event `new`.
-    pub(in crate::kv) fn place_stored(
-        &mut self,
-        key: &[u8],
-        Stored { data, stay }: Stored,
-        at: Index,
-    ) {
+    pub(crate) fn place_stored(&mut self, key: &[u8], Stored { data, stay }: Stored, at: Index) {
         let collection = match data {
             Data::String(value) => {
                 self.put_value(key, &value, stay, at, Written::Replaced);
@@ -261,7 +256,7 @@ impl Store {
     }
 
     /// Removes a key of any type. Returns whether it existed.
-    pub(in crate::kv) fn remove_key(&mut self, key: &[u8], at: Index) -> bool {
+    pub(crate) fn remove_key(&mut self, key: &[u8], at: Index) -> bool {
         self.delete(key, at) || self.remove_collection(key)
     }
 
@@ -286,7 +281,7 @@ impl Store {
     }
 
     /// Changes only how long an existing key stays.
-    pub(in crate::kv) fn set_stay(&mut self, key: &[u8], stay: Stay, at: Index) {
+    pub(crate) fn set_stay(&mut self, key: &[u8], stay: Stay, at: Index) {
         let lookup = self.collections.look_up(key);
         if self.collections.found(lookup).is_none() {
             return self.reschedule(key, stay, at);
@@ -296,7 +291,7 @@ impl Store {
     }
 
     /// Frees it over the next turns, unless somebody shares it.
-    pub(crate) fn discard_collection(&mut self, collection: Collection) {
+    pub fn discard_collection(&mut self, collection: Collection) {
         self.garbage.add(Some(Data::Collection(collection)));
     }
 }

@@ -21,7 +21,7 @@ pub(super) struct Undo {
 
 impl Store {
     /// Begins a transaction, which [`Store::roll_back`] can undo.
-    pub(in crate::kv) fn begin(&mut self) {
+    pub(crate) fn begin(&mut self) {
         self.undo = Some(Undo {
             revisions: self.revisions,
             is_flushed: self.is_flushed,
@@ -36,12 +36,12 @@ impl Store {
     }
 
     #[inline]
-    pub(in crate::kv) fn can_undo(&self) -> bool {
+    pub(crate) fn can_undo(&self) -> bool {
         self.undo.is_some()
     }
 
     /// What had this name in any database when the present transaction began.
-    pub(in crate::kv) fn records_before<'a>(
+    pub(crate) fn records_before<'a>(
         &'a self,
         key: &'a [u8],
     ) -> impl Iterator<Item = KeyRecord<'a>> {
@@ -55,7 +55,7 @@ impl Store {
     }
 
     /// What the old records of the transaction have grown by since the last call, in all databases.
-    pub(in crate::kv) fn take_undo_bytes(&mut self) -> usize {
+    pub(crate) fn take_undo_bytes(&mut self) -> usize {
         let others =
             self.others.0.iter_mut().filter(|it| it.can_undo()).map(Store::take_undo_bytes);
         others.sum::<usize>()
@@ -63,7 +63,7 @@ impl Store {
             + take(&mut self.collections.undo_bytes)
     }
 
-    pub(in crate::kv) fn commit(&mut self) {
+    pub(crate) fn commit(&mut self) {
         if self.undo.take().is_some() {
             self.strings.commit(&mut self.garbage);
             self.collections.commit(&mut self.garbage);
@@ -75,13 +75,13 @@ impl Store {
     }
 
     /// Undoes all changes since `begin`.
-    pub(in crate::kv) fn roll_back(&mut self) {
+    pub(crate) fn roll_back(&mut self) {
         self.roll_back_some(&mut { u64::MAX });
     }
 
     /// Like `roll_back`, but for about as much work as is `left`, which it reduces. Returns whether all
     /// is undone. Until then nothing else may change the store.
-    pub(in crate::kv) fn roll_back_some(&mut self, left: &mut u64) -> bool {
+    pub(crate) fn roll_back_some(&mut self, left: &mut u64) -> bool {
         let mut others = self.others.0.iter_mut().filter(|other| other.undo.is_some());
         if !others.all(|other| other.roll_back_some(left)) {
             return false;

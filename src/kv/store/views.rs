@@ -2,8 +2,8 @@
 //! a revocable pin (`table/journal.rs`), and this file decides when it is revoked.
 
 use super::Store;
-use crate::kv::table::{KeyBounds, Pin, PinKind, Table};
-use crate::raft::Index;
+use crate::table::{KeyBounds, Pin, PinKind, Table};
+use raftkv_raft::Index;
 use std::fmt;
 
 /// Bytes of old records that views may keep beyond the size of the store. Past that, the older half of
@@ -11,7 +11,7 @@ use std::fmt;
 const VIEW_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 #[derive(Debug, Clone)]
-pub(in crate::kv) struct View {
+pub(crate) struct View {
     pub pin: Pin,
     pub counted_since: Option<Index>,
 }
@@ -40,7 +40,7 @@ impl ViewLimits {
 
 impl Store {
     /// Opens a view of the present strings within these bounds.
-    pub(in crate::kv) fn open_view(&mut self, bounds: KeyBounds<'_>) -> View {
+    pub(crate) fn open_view(&mut self, bounds: KeyBounds<'_>) -> View {
         self.views.stored_bytes = self.views.stored_bytes.max(self.stored_bytes());
         View {
             pin: self.strings.pin(bounds, PinKind::Revocable),
@@ -49,12 +49,12 @@ impl Store {
     }
 
     /// Lowers [`VIEW_BYTES_MAX`].
-    pub(in crate::kv) fn limit_views(&mut self, bytes_max: usize) {
+    pub(crate) fn limit_views(&mut self, bytes_max: usize) {
         self.views.bytes_max = Some(bytes_max.min(VIEW_BYTES_MAX));
     }
 
     /// Whether views keep more than they could of an empty store.
-    pub(crate) fn views_keep_much(&self) -> bool {
+    pub fn views_keep_much(&self) -> bool {
         self.view_bytes() > self.views.bytes_max()
     }
 

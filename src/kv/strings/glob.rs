@@ -13,7 +13,7 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
 
 /// As [`matches()`], and adds its work to `steps`. `None`: they have passed `steps_max`.
 #[inline]
-pub(crate) fn matches_within(
+pub fn matches_within(
     pattern: &[u8],
     text: &[u8],
     steps: &mut usize,
@@ -75,16 +75,16 @@ fn next_start<'a>(after_star: &[u8], text: &'a [u8], steps: &mut usize) -> Optio
 }
 
 /// The bytes that do not stand for themselves.
-pub(crate) const WILDCARDS: [u8; 4] = *b"*?[\\";
+pub const WILDCARDS: [u8; 4] = *b"*?[\\";
 
 /// What every text that fits begins with.
-pub(crate) fn literal_prefix(pattern: &[u8]) -> &[u8] {
+pub fn literal_prefix(pattern: &[u8]) -> &[u8] {
     let special = pattern.iter().position(|byte| WILDCARDS.contains(byte));
     &pattern[..special.unwrap_or(pattern.len())]
 }
 
 /// The smallest key after all keys with this prefix. `None`: there is none.
-pub(crate) fn after_prefix(prefix: &[u8]) -> Option<Rc<[u8]>> {
+pub fn after_prefix(prefix: &[u8]) -> Option<Rc<[u8]>> {
     let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
     let mut after = prefix[..=last].to_vec();
     after[last] += 1;

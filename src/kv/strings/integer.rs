@@ -1,7 +1,7 @@
 //! Decimal integers in values and arguments.
 
 /// Length of the longest integer, `i64::MIN`, in bytes.
-pub(in crate::kv) const INTEGER_BYTES_MAX: usize = 20;
+pub(crate) const INTEGER_BYTES_MAX: usize = 20;
 
 /// Parses a decimal 64-bit integer as Redis does: no plus sign, no leading zeros or blanks, no `-0`.
 #[inline]

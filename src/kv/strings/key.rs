@@ -51,10 +51,7 @@ impl Borrow<[u8]> for Key {
 }
 
 impl Key {
-    pub(in crate::kv) fn evacuate(
-        &mut self,
-        evacuation: &mut crate::kv::store::evacuation::Evacuation,
-    ) {
+    pub(crate) fn evacuate(&mut self, evacuation: &mut crate::store::evacuation::Evacuation) {
         if let KeyBytes::Long(bytes) = &mut self.0 {
             evacuation.bytes(bytes);
         }

@@ -8,7 +8,7 @@
 //! a reader keep an old version for little more than a block. `base` is the value that the rope began
 //! with, which therefore is not copied. It is dropped when a quarter of it has been replaced.
 
-use crate::kv::store::evacuation::Evacuation;
+use crate::store::evacuation::Evacuation;
 use std::cell::RefCell;
 use std::ops::Range;
 use std::rc::{Rc, Weak};
@@ -18,9 +18,9 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 /// Part of the replicated digest: a change needs a feature level. With its two reference counts, a block
 /// takes 1 KiB.
-pub(in crate::kv) const BLOCK_BYTES: usize = 1008;
+pub(crate) const BLOCK_BYTES: usize = 1008;
 /// What a new version takes besides its blocks, at most. Part of the log's format from level 9 on.
-pub(in crate::kv) const VERSION_BYTES: usize = 2048;
+pub(crate) const VERSION_BYTES: usize = 2048;
 const CHILD_BITS: u32 = 3;
 const CHILDREN: usize = 1 << CHILD_BITS;
 /// The memory of a block, with its share of the nodes.
@@ -38,7 +38,7 @@ enum Node {
 }
 
 #[derive(Default)]
-pub(in crate::kv) struct Rope {
+pub(crate) struct Rope {
     pub len: usize,
     root: Node,
     height: u32,
@@ -70,7 +70,7 @@ fn padded(bytes: &[u8]) -> [u8; BLOCK_BYTES] {
 }
 
 /// A hash that a partial write can update.
-pub(in crate::kv) fn sum_of_blocks(bytes: &[u8]) -> u64 {
+pub(crate) fn sum_of_blocks(bytes: &[u8]) -> u64 {
     let hashes =
         bytes.chunks(BLOCK_BYTES).enumerate().map(|(number, it)| hash_of_block(number, it));
     hashes.fold(0, u64::wrapping_add)

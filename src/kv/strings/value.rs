@@ -4,7 +4,7 @@
 //! touches. Which form a node has is no part of the state.
 
 use super::rope::{self, Rope};
-use crate::kv::store::evacuation::Evacuation;
+use crate::store::evacuation::Evacuation;
 use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::fmt;
@@ -60,16 +60,17 @@ impl Value {
 
     /// Whether reading it as one slice takes a copy.
     #[inline]
-    pub(crate) fn is_rope(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_rope(&self) -> bool {
         self.rope().is_some()
     }
 
     /// Whether both are clones of one version of a rope.
-    pub(in crate::kv) fn is_same_rope(&self, other: &Value) -> bool {
+    pub(crate) fn is_same_rope(&self, other: &Value) -> bool {
         self.rope().zip(other.rope()).is_some_and(|(one, other)| std::ptr::eq(one, other))
     }
 
-    pub(in crate::kv) fn heap_bytes(&self) -> usize {
+    pub(crate) fn heap_bytes(&self) -> usize {
         self.rope().map_or(self.len(), Rope::heap_bytes)
     }
 
@@ -79,7 +80,8 @@ impl Value {
     }
 
     /// The bytes of a range, as far as the value has them. The rest of a rope is not read.
-    pub(crate) fn part(&self, range: Range<usize>) -> Cow<'_, [u8]> {
+    #[doc(hidden)]
+    pub fn part(&self, range: Range<usize>) -> Cow<'_, [u8]> {
         let end = range.end.min(self.len());
         let range = range.start.min(end)..end;
         match &self.0 {
@@ -89,7 +91,8 @@ impl Value {
     }
 
     /// Appends all bytes to `out`, without a further copy.
-    pub(crate) fn copy_to(&self, out: &mut Vec<u8>) {
+    #[doc(hidden)]
+    pub fn copy_to(&self, out: &mut Vec<u8>) {
         let Some(rope) = self.rope() else { return out.extend_from_slice(self) };
         out.reserve(rope.len);
         for piece in rope.pieces(0..rope.len) {
@@ -98,7 +101,7 @@ impl Value {
     }
 
     /// Overwrites or appends bytes. A gap before `at` is filled with zeros.
-    pub(in crate::kv) fn write(&mut self, at: usize, bytes: &[u8]) {
+    pub(crate) fn write(&mut self, at: usize, bytes: &[u8]) {
         let length = self.len().max(at + bytes.len());
         let mut rope = match &mut self.0 {
             ValueBytes::Whole(whole) if length < BUFFER_BYTES_MIN => {
@@ -124,7 +127,7 @@ impl Value {
     }
 
     /// The same hash as `xxh3_64_with_seed`. `None`: that would have to read a whole rope.
-    pub(in crate::kv) fn hash(&self, seed: u64) -> Option<u64> {
+    pub(crate) fn hash(&self, seed: u64) -> Option<u64> {
         let Some(rope) = self.rope() else {
             return Some(XxHash3_64::oneshot_with_seed(seed, self));
         };
@@ -132,7 +135,7 @@ impl Value {
     }
 
     /// Like `hash`, whatever it costs.
-    pub(in crate::kv) fn compute_hash(&self, seed: u64) -> u64 {
+    pub(crate) fn compute_hash(&self, seed: u64) -> u64 {
         if let Some(rope) = self.rope().filter(|_| self.hash(seed).is_none()) {
             let mut hasher = Xxh3::with_seed(seed);
             for piece in rope.pieces(0..rope.len) {
@@ -143,19 +146,19 @@ impl Value {
         self.hash(seed).expect("it was just computed")
     }
 
-    pub(in crate::kv) fn sum_of_blocks(&self) -> u64 {
+    pub(crate) fn sum_of_blocks(&self) -> u64 {
         self.rope().map_or_else(|| rope::sum_of_blocks(self), |rope| rope.sum)
     }
 
     /// Like `evacuate`, but it makes a copy of bytes that others share, so that those can move too.
-    pub(in crate::kv) fn evacuate_copy(&mut self, evacuation: &mut Evacuation) {
+    pub(crate) fn evacuate_copy(&mut self, evacuation: &mut Evacuation) {
         match &mut self.0 {
             ValueBytes::Whole(bytes) => evacuation.copy(bytes),
             ValueBytes::Rope(_) => self.evacuate(evacuation),
         }
     }
 
-    pub(in crate::kv) fn evacuate(&mut self, evacuation: &mut Evacuation) {
+    pub(crate) fn evacuate(&mut self, evacuation: &mut Evacuation) {
         match &mut self.0 {
             ValueBytes::Whole(bytes) => evacuation.bytes(bytes),
             ValueBytes::Rope(handle) => {

@@ -1,7 +1,7 @@
 //! Copies of ropes, for callers that need a value as one slice.
 
 use super::Table;
-use crate::kv::Value;
+use crate::Value;
 use elsa::FrozenVec;
 use std::cell::Cell;
 
@@ -25,7 +25,7 @@ impl Table {
     /// The bytes of a value that the store keeps. Dereferencing a rope itself would keep the copy for as
     /// long as the rope.
     #[inline]
-    pub(in crate::kv) fn bytes_of<'a>(&'a self, value: &'a Value) -> &'a [u8] {
+    pub(crate) fn bytes_of<'a>(&'a self, value: &'a Value) -> &'a [u8] {
         if !value.is_rope() {
             return value;
         }
@@ -35,13 +35,13 @@ impl Table {
 
     /// For a table that has no turns.
     #[inline]
-    pub(in crate::kv) fn drop_copies(&mut self) {
+    pub(crate) fn drop_copies(&mut self) {
         self.copies.joined[0].as_mut().clear();
     }
 
     /// What [`Table::bytes_of`] has copied since the last call, so that a reader can pause in time.
     #[inline]
-    pub(in crate::kv) fn take_copied_bytes(&self) -> usize {
+    pub(crate) fn take_copied_bytes(&self) -> usize {
         self.copies.uncharged_bytes.take()
     }
 }

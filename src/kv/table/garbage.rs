@@ -3,8 +3,8 @@
 
 use super::record::OwnedRecord;
 use super::{Data, Table, UndoRecords};
-use crate::kv::collections::BlockRemains;
-use crate::kv::{FreeBudget, Value};
+use crate::collections::BlockRemains;
+use crate::{FreeBudget, Value};
 
 /// A value shorter than this many bytes is freed at once, which costs no more than writing it did.
 const KEPT_BYTES_MIN: usize = 4 * 1024;
@@ -13,7 +13,7 @@ const KEPT_BYTES_MIN: usize = 4 * 1024;
 const KEPT_RECORDS_MIN: usize = 1024;
 
 #[derive(Default)]
-pub(in crate::kv) struct Garbage {
+pub(crate) struct Garbage {
     /// What committed transactions had kept to be undone.
     undone: Vec<UndoRecords>,
     values: Vec<Value>,
@@ -95,22 +95,14 @@ impl std::fmt::Debug for Garbage {
 impl Table {
     /// Ends a turn. Returns whether the journal has only what its pins need.
     #[inline]
-    pub(in crate::kv) fn free_some(
-        &mut self,
-        budget: &mut FreeBudget,
-        garbage: &mut Garbage,
-    ) -> bool {
+    pub(crate) fn free_some(&mut self, budget: &mut FreeBudget, garbage: &mut Garbage) -> bool {
         self.copies.end_turn();
         self.journal.is_idle() || self.journal.free_some(budget, garbage)
     }
 
     /// Frees a part of a table that a flush or a snapshot has replaced, unless a reader or a transaction
     /// still needs the table. Returns whether nothing is left.
-    pub(in crate::kv) fn dismantle(
-        &mut self,
-        budget: &mut FreeBudget,
-        garbage: &mut Garbage,
-    ) -> bool {
+    pub(crate) fn dismantle(&mut self, budget: &mut FreeBudget, garbage: &mut Garbage) -> bool {
         self.free_some(budget, garbage);
         while budget.has_some() && self.journal.is_idle() && self.undo.is_none() {
             if let Some((bytes, shared)) = self.segments.free_one() {

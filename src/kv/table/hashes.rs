@@ -5,9 +5,9 @@
 //! begins where the hash should be if all were evenly spread. A key takes about 9 bytes.
 
 use super::segments::Place;
-use crate::kv::FreeBudget;
-use crate::kv::store::evacuation::Evacuation;
-use crate::kv::store::scan_hash::ScanHash;
+use crate::FreeBudget;
+use crate::store::evacuation::Evacuation;
+use crate::store::scan_hash::ScanHash;
 
 /// The mean number of keys in a bucket stays between a third of this and this.
 const BUCKET_KEYS: usize = 48;

@@ -1,14 +1,14 @@
 //! What a key holds, outside a table.
 
-use crate::kv::collections::{Collection, Digests, Type};
-use crate::kv::rules::REAL_COLLECTION_SIZES;
-use crate::kv::store::evacuation::Evacuation;
-use crate::kv::{BUFFER_BYTES_MIN, FeatureLevel, KeyStat, Stay, Value};
-use crate::raft::Index;
+use crate::collections::{Collection, Digests, Type};
+use crate::rules::REAL_COLLECTION_SIZES;
+use crate::store::evacuation::Evacuation;
+use crate::{BUFFER_BYTES_MIN, FeatureLevel, KeyStat, Stay, Value};
+use raftkv_raft::Index;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 #[derive(Debug, Clone)]
-pub(crate) enum Data {
+pub enum Data {
     String(Value),
     Collection(Collection),
 }
@@ -54,7 +54,7 @@ impl Data {
 
 /// The revisions and the lifetime of a key, as in [`Item`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::kv) struct Meta {
+pub(crate) struct Meta {
     pub modified: Index,
     pub created: Index,
     pub version: u64,
@@ -114,7 +114,7 @@ impl Item {
         Item::with_meta(key, value, Meta::new(modified, stay))
     }
 
-    pub(in crate::kv) fn with_meta(key: &[u8], value: Value, meta: Meta) -> Self {
+    pub(crate) fn with_meta(key: &[u8], value: Value, meta: Meta) -> Self {
         let (Meta { modified, created, version, stay }, seed) = (meta, xxh3_64(key));
         let hash = value.hash(seed);
         let hash_by_blocks = hash.filter(|_| value.len() < BUFFER_BYTES_MIN).unwrap_or_else(|| {
@@ -124,7 +124,7 @@ impl Item {
         Item { value, modified, created, version, stay, hash, hash_by_blocks }
     }
 
-    pub(in crate::kv) fn meta(&self) -> Meta {
+    pub(crate) fn meta(&self) -> Meta {
         let Item { modified, created, version, stay, .. } = *self;
         Meta { modified, created, version, stay }
     }
@@ -151,7 +151,7 @@ impl Item {
         self.stay.expires_at()
     }
 
-    pub(in crate::kv) fn digests(&self) -> Digests {
+    pub(crate) fn digests(&self) -> Digests {
         Digests::of_string(self.hash, self.hash_by_blocks, self.stay)
     }
 }

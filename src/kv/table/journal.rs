@@ -6,9 +6,9 @@
 
 use super::record::{KeyRecord, OwnedRecord};
 use super::{Data, Garbage, KeyBounds, Table};
-use crate::kv::store::evacuation::Evacuation;
-use crate::kv::{FreeBudget, Key};
-use crate::raft::Index;
+use crate::store::evacuation::Evacuation;
+use crate::{FreeBudget, Key};
+use raftkv_raft::Index;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Bound, RangeBounds};
@@ -25,7 +25,7 @@ const VERSION_BYTES: usize = 256;
 type Epoch = u64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::kv) enum PinKind {
+pub(crate) enum PinKind {
     /// The pin of a client that may read slowly. It is lost in a flush, or if it keeps too much.
     Revocable,
     /// This pin is never lost. No key that it sees is newer than the revision, so new keys cost nothing.
@@ -34,7 +34,7 @@ pub(in crate::kv) enum PinKind {
 
 /// The range stays pinned until the last clone is dropped.
 #[derive(Debug, Clone)]
-pub(in crate::kv) struct Pin(Rc<Pinned>);
+pub(crate) struct Pin(Rc<Pinned>);
 
 #[derive(Debug)]
 struct Pinned {
@@ -176,7 +176,7 @@ impl Journal {
 
 impl Table {
     /// Pins the present keys within these bounds.
-    pub(in crate::kv) fn pin(&mut self, (from, to): KeyBounds<'_>, kind: PinKind) -> Pin {
+    pub(crate) fn pin(&mut self, (from, to): KeyBounds<'_>, kind: PinKind) -> Pin {
         let journal = &mut self.journal;
         journal.forget_closed_newest();
         journal.epoch += 1;
@@ -186,18 +186,18 @@ impl Table {
         Pin(pin)
     }
 
-    pub(in crate::kv) fn has_pin(&self, pin: &Pin) -> bool {
+    pub(crate) fn has_pin(&self, pin: &Pin) -> bool {
         let pins = &self.journal.pins;
         let found = pins.binary_search_by_key(&pin.0.epoch, |(epoch, _)| *epoch);
         found.is_ok_and(|at| pins[at].1.as_ptr() == Rc::as_ptr(&pin.0))
     }
 
-    pub(in crate::kv) fn pin_count(&self) -> usize {
+    pub(crate) fn pin_count(&self) -> usize {
         self.journal.pins.len()
     }
 
     /// How many old records wait to be freed, because their pins have ended.
-    pub(in crate::kv) fn unpinned_records(&self) -> usize {
+    pub(crate) fn unpinned_records(&self) -> usize {
         let Journal { pins, by_age, .. } = &self.journal;
         let oldest =
             pins.iter().find(|(_, pin)| pin.strong_count() > 0).map_or(Epoch::MAX, |it| it.0);
@@ -205,12 +205,12 @@ impl Table {
     }
 
     /// The memory of the old records, in bytes.
-    pub(in crate::kv) fn journal_bytes(&self) -> usize {
+    pub(crate) fn journal_bytes(&self) -> usize {
         self.journal.bytes
     }
 
     /// So many of the revocable pins are lost, the oldest first.
-    pub(in crate::kv) fn revoke_pins(&mut self, mut count: usize) {
+    pub(crate) fn revoke_pins(&mut self, mut count: usize) {
         self.journal.pins.retain(|(_, pin)| {
             let Some(pin) = pin.upgrade() else { return false };
             let is_lost = count > 0 && pin.kind == PinKind::Revocable;
@@ -221,7 +221,7 @@ impl Table {
 
     /// The keys that a pin of this table sees within these bounds. A key that exists only at other
     /// times comes without a record, so that each step of the iterator is short.
-    pub(in crate::kv) fn pinned_range<'a>(
+    pub(crate) fn pinned_range<'a>(
         &'a self,
         pin: &Pin,
         bounds: KeyBounds<'_>,
@@ -247,7 +247,7 @@ impl Table {
     }
 
     /// Like `pinned_range`, for all keys that the pin has not advanced past.
-    pub(in crate::kv) fn pinned<'a>(
+    pub(crate) fn pinned<'a>(
         &'a self,
         pin: &Pin,
     ) -> impl Iterator<Item = (&'a [u8], Option<KeyRecord<'a>>)> + use<'a> {

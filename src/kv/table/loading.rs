@@ -5,14 +5,14 @@
 
 use super::segments::Place;
 use super::{Item, KeyRecord, LOOK_AHEAD_KEYS, Listed, Lookup, Meta, Table, by_name};
-use crate::kv::collections::Slot;
-use crate::kv::store::scan_hash::ScanHash;
-use crate::kv::{BUFFER_BYTES_MIN, Stay};
+use crate::collections::Slot;
+use crate::store::scan_hash::ScanHash;
+use crate::{BUFFER_BYTES_MIN, Stay};
 use std::hint::black_box;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Dropping it completes the hash index.
-pub(in crate::kv) struct TableLoader<'a> {
+pub(crate) struct TableLoader<'a> {
     table: &'a mut Table,
     last: Option<Place>,
     unindexed: Vec<(ScanHash, Place)>,

@@ -26,25 +26,25 @@ mod tests;
 mod watch;
 
 pub(super) use garbage::Garbage;
-pub(crate) use item::Data;
+pub use item::Data;
 pub use item::Item;
 pub(super) use item::Meta;
 pub(super) use journal::{Pin, PinKind};
 pub(super) use loading::TableLoader;
-pub(crate) use record::KeyRecord;
+pub use record::KeyRecord;
 pub(super) use watch::Watch;
 
 use super::collections::{Collection, Digests, Slot};
-use super::cpu::warm_bytes;
 use super::store::evacuation::Evacuation;
-use super::store::ordered::head_of;
 use super::store::scan_hash::{ScanHash, scan_hash};
 use super::{BUFFER_BYTES_MIN, Key, LeaseId, Stay};
-use crate::raft::Index;
 use copies::Copies;
 use hashes::Hashes;
 use journal::Journal;
 use order::{Order, SortKey};
+use raftkv_raft::Index;
+use raftkv_util::cpu::warm_bytes;
+use raftkv_util::sorting::head_of;
 use record::OwnedRecord;
 use segments::{Place, Segments};
 use std::cell::RefCell;
@@ -55,7 +55,7 @@ use std::ops::{Bound, Range};
 use std::rc::Weak;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// The most keys per [`crate::kv::Machine::look_ahead`]. What it reads must still be in the cache
+/// The most keys per [`crate::Machine::look_ahead`]. What it reads must still be in the cache
 /// when the last of these keys is written.
 pub const LOOK_AHEAD_KEYS: usize = 32;
 
@@ -82,7 +82,7 @@ pub(super) const ALL_KEYS: KeyBounds<'static> = (Bound::Unbounded, Bound::Unboun
 type UndoRecords = BTreeMap<Key, Option<OwnedRecord>>;
 
 #[derive(Default)]
-pub(crate) struct Table {
+pub struct Table {
     segments: Segments,
     hashes: Hashes,
     order: Order,
@@ -392,7 +392,7 @@ impl Table {
     }
 
     /// What a key adds to the digest from feature level 9 on.
-    pub(crate) fn digest_of(&self, key: &[u8]) -> Option<u64> {
+    pub fn digest_of(&self, key: &[u8]) -> Option<u64> {
         self.get(key).map(|record| record.digest())
     }
 

@@ -4,8 +4,8 @@
 //! nodes have copies of their bounds, so a record that moves or leaves is found without reading others.
 
 use super::segments::Place;
-use crate::kv::Key;
-use crate::kv::store::evacuation::Evacuation;
+use crate::Key;
+use crate::store::evacuation::Evacuation;
 use std::ops::Range;
 
 const LEAF_PLACES: usize = 128;

@@ -16,10 +16,10 @@
 //! Records never leave the process, so their form is no part of the state.
 
 use super::{Data, Item, Meta};
-use crate::kv::collections::{Collection, Digests, Slot, Type};
-use crate::kv::costs::units::{EXPIRY_BYTES, ITEM_BYTES};
-use crate::kv::{BUFFER_BYTES_MIN, KeyStat, Stay, Value};
-use crate::raft::Index;
+use crate::collections::{Collection, Digests, Slot, Type};
+use crate::costs::units::{EXPIRY_BYTES, ITEM_BYTES};
+use crate::{BUFFER_BYTES_MIN, KeyStat, Stay, Value};
+use raftkv_raft::Index;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 const WIDE: u8 = 1;
@@ -36,7 +36,7 @@ const NUMBERS_BYTES: [u8; 16] = [4, 8, 12, 24, 12, 16, 20, 32, 12, 16, 20, 32, 2
 const HASHED_BYTES_MIN: usize = 128;
 
 #[derive(Clone, Copy)]
-pub(crate) struct KeyRecord<'a> {
+pub struct KeyRecord<'a> {
     pub key: &'a [u8],
     flags: u8,
     numbers: &'a [u8],
@@ -45,7 +45,7 @@ pub(crate) struct KeyRecord<'a> {
 }
 
 /// A record outside a table.
-pub(in crate::kv) struct OwnedRecord {
+pub(crate) struct OwnedRecord {
     bytes: Box<[u8]>,
     shared: Option<Box<Data>>,
 }
@@ -149,7 +149,7 @@ pub(super) fn set_modified(bytes: &mut [u8], at: Index) -> bool {
 /// A new record borrows its numbers from the stack, so each of these functions passes it to a closure.
 impl KeyRecord<'_> {
     #[inline(always)]
-    pub(in crate::kv) fn of_short<T>(
+    pub(crate) fn of_short<T>(
         key: &[u8],
         value: &[u8],
         meta: Meta,
@@ -161,18 +161,14 @@ impl KeyRecord<'_> {
         then(Numbers::new(meta, hash).record(key, value, None))
     }
 
-    pub(in crate::kv) fn of_item<T>(
-        key: &[u8],
-        item: Item,
-        then: impl FnOnce(KeyRecord<'_>) -> T,
-    ) -> T {
+    pub(crate) fn of_item<T>(key: &[u8], item: Item, then: impl FnOnce(KeyRecord<'_>) -> T) -> T {
         let (numbers, body) =
             (Numbers::new(item.meta(), item.hash), item.hash_by_blocks.to_le_bytes());
         then(numbers.record(key, &body, Some(&Data::String(item.value))))
     }
 
     #[inline]
-    pub(in crate::kv) fn of_collection<T>(
+    pub(crate) fn of_collection<T>(
         key: &[u8],
         collection: Collection,
         meta: Meta,
@@ -186,11 +182,7 @@ impl KeyRecord<'_> {
         then(numbers.record(key, &[], Some(&Data::Collection(collection))))
     }
 
-    pub(in crate::kv) fn with_meta<T>(
-        self,
-        meta: Meta,
-        then: impl FnOnce(KeyRecord<'_>) -> T,
-    ) -> T {
+    pub(crate) fn with_meta<T>(self, meta: Meta, then: impl FnOnce(KeyRecord<'_>) -> T) -> T {
         let mut numbers = Numbers::new(meta, self.extra());
         numbers.flags |= self.flags & COLLECTION;
         then(numbers.record(self.key, self.body, self.shared))
@@ -239,7 +231,7 @@ impl<'a> KeyRecord<'a> {
         put(self.body);
     }
 
-    pub(in crate::kv) fn owned(self) -> OwnedRecord {
+    pub(crate) fn owned(self) -> OwnedRecord {
         let mut bytes = vec![0; self.encoded_bytes()].into_boxed_slice();
         self.encode(&mut bytes);
         OwnedRecord { bytes, shared: self.shared.cloned().map(Box::new) }
@@ -281,7 +273,7 @@ impl<'a> KeyRecord<'a> {
     }
 
     #[inline(always)]
-    pub(in crate::kv) fn meta(&self) -> Meta {
+    pub(crate) fn meta(&self) -> Meta {
         let meta = Meta::new(self.modified(), self.stay());
         if self.flags & COUNTED == 0 {
             return meta;
@@ -351,7 +343,7 @@ impl<'a> KeyRecord<'a> {
 
     /// The value of a string: shared, or else the bytes in the record.
     #[inline(always)]
-    pub(in crate::kv) fn shared_value(&self) -> Result<&'a Value, &'a [u8]> {
+    pub(crate) fn shared_value(&self) -> Result<&'a Value, &'a [u8]> {
         if let Some(Data::String(value)) = self.shared { Ok(value) } else { Err(self.body) }
     }
 
@@ -367,8 +359,8 @@ impl<'a> KeyRecord<'a> {
     }
 
     /// The value of a string, if it is a number. No number is long enough to be shared.
-    pub(in crate::kv) fn integer(&self) -> Option<i64> {
-        crate::kv::parse_integer(self.shared_value().err()?)
+    pub(crate) fn integer(&self) -> Option<i64> {
+        crate::parse_integer(self.shared_value().err()?)
     }
 
     pub(super) fn is_hash_deferred(&self) -> bool {
@@ -403,7 +395,7 @@ impl<'a> KeyRecord<'a> {
 
     /// Whether a command has borrowed its tree. Only that placeholder is both packed and shared.
     #[inline(always)]
-    pub(crate) fn is_lent(&self) -> bool {
+    pub fn is_lent(&self) -> bool {
         self.shared_collection().is_some_and(|it| !it.is_tree())
     }
 

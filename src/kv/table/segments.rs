@@ -8,7 +8,7 @@
 
 use super::Data;
 use super::record::{KeyRecord, key_in};
-use crate::kv::store::evacuation::Evacuation;
+use crate::store::evacuation::Evacuation;
 
 /// The number of a segment, and that of a slot in it. A place is local to a node, and decides no result.
 pub(super) type Place = u32;

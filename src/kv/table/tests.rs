@@ -1,8 +1,8 @@
 //! A table against a plain map.
 
 use super::*;
-use crate::kv::FreeBudget;
-use crate::kv::collections::{Collection, Layout};
+use crate::FreeBudget;
+use crate::collections::{Collection, Layout};
 
 type Model = BTreeMap<Vec<u8>, Item>;
 
@@ -152,7 +152,7 @@ fn a_collection_is_due_with_its_first_field_whether_it_is_packed_or_not() {
         let (digests, shown) = (slot.digests(), format!("{slot:?}"));
         table.put_slot(slot);
         let mut evacuation = Evacuation::default();
-        for _ in 0..crate::kv::store::evacuation::STRIPES {
+        for _ in 0..crate::store::evacuation::STRIPES {
             evacuate_round(&mut table, &mut evacuation);
         }
         assert_eq!((table.next_due_at(), table.totals.digests), (Some(5), digests));
@@ -185,7 +185,7 @@ fn an_evacuation_moves_the_old_values_that_a_snapshot_keeps() {
     table.put_string(b"k", &[1; 20_000], Meta::new(1, Stay::FOREVER));
     let pin = table.pin(ALL_KEYS, PinKind::Firm(1));
     table.put_string(b"k", b"new", Meta::new(2, Stay::FOREVER));
-    let addresses = (0..=crate::kv::store::evacuation::STRIPES).map(|_| {
+    let addresses = (0..=crate::store::evacuation::STRIPES).map(|_| {
         let old = table.pinned(&pin).next().and_then(|(_, record)| record).unwrap().item().value;
         assert_eq!(*old, [1; 20_000]);
         let address = old.as_ptr();

@@ -4,7 +4,7 @@
 //! notice: its follower sees that the present table has another watch, or none.
 
 use super::{KeyRecord, Table};
-use crate::kv::Key;
+use crate::Key;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -13,7 +13,7 @@ use std::rc::Rc;
 const KEY_BACKLOG_BYTES: usize = 1024;
 
 #[derive(Default)]
-pub(in crate::kv) struct Watch {
+pub(crate) struct Watch {
     /// The numbers of those who follow each prefix.
     followers: BTreeMap<Vec<u8>, Vec<usize>>,
     /// The lengths that prefixes have had. There are few, even if there are many prefixes.
@@ -65,11 +65,11 @@ impl Watch {
 }
 
 impl Table {
-    pub(in crate::kv) fn set_watch(&mut self, watch: &Rc<RefCell<Watch>>) {
+    pub(crate) fn set_watch(&mut self, watch: &Rc<RefCell<Watch>>) {
         self.watch = Some(Rc::downgrade(watch));
     }
 
-    pub(in crate::kv) fn has_watch(&self, watch: &Rc<RefCell<Watch>>) -> bool {
+    pub(crate) fn has_watch(&self, watch: &Rc<RefCell<Watch>>) -> bool {
         self.watch.as_ref().is_some_and(|own| own.as_ptr() == Rc::as_ptr(watch))
     }
 

@@ -8,8 +8,8 @@ use super::change::{read_name, read_rules};
 use super::role::{Permission, ROLES_MAX, ROOT, UserRole};
 use super::user::OPEN;
 use super::{DEFAULT_USER, UserError, Users};
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader, put_blob, put_u8};
+use raftkv_raft::Index;
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_u8};
 use std::iter;
 use std::rc::Rc;
 

@@ -4,10 +4,10 @@ use super::{
     AuthAction, AuthChange, Databases, Rule, USER_BYTES_MAX, USER_NAME_BYTES_MAX, USERS_MAX, Users,
     rule_words, selector_rules,
 };
-use crate::kv::entry::opcode::Opcode;
-use crate::kv::{FeatureLevel, LEVEL_8, LEVEL_11, Outcome, Refusal};
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader, put_blob};
+use crate::entry::opcode::Opcode;
+use crate::{FeatureLevel, LEVEL_8, LEVEL_11, Outcome, Refusal};
+use raftkv_raft::Index;
+use raftkv_util::codec::{Malformed, Reader, put_blob};
 
 /// The longest change, in bytes.
 const CHANGE_BYTES_MAX: usize = 4 * USER_BYTES_MAX;
@@ -23,7 +23,7 @@ pub enum UsersChange<'a> {
 }
 
 impl<'a> UsersChange<'a> {
-    pub(in crate::kv) fn opcode(&self) -> Opcode {
+    pub(crate) fn opcode(&self) -> Opcode {
         match self {
             UsersChange::Set { .. } => Opcode::SetUser,
             UsersChange::Delete { .. } => Opcode::DeleteUsers,
@@ -31,7 +31,7 @@ impl<'a> UsersChange<'a> {
         }
     }
 
-    pub(in crate::kv) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         match self {
             UsersChange::Set { name, rules } => {
                 put_blob(out, name.as_bytes());
@@ -42,7 +42,7 @@ impl<'a> UsersChange<'a> {
         }
     }
 
-    pub(in crate::kv) fn read(opcode: Opcode, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
+    pub(crate) fn read(opcode: Opcode, reader: &mut Reader<'a>) -> Result<Self, Malformed> {
         if opcode == Opcode::SetUser {
             let name = read_name(reader.text("name of a user")?)?;
             return Ok(UsersChange::Set {
@@ -65,7 +65,7 @@ impl<'a> UsersChange<'a> {
     }
 
     /// The feature level that its rules need, if that is higher than the one of its opcode.
-    pub(in crate::kv) fn level_of_rules(&self) -> Option<FeatureLevel> {
+    pub(crate) fn level_of_rules(&self) -> Option<FeatureLevel> {
         use AuthAction::{AddUser, ChangeUser};
         let level_of = |word: &[u8]| {
             let of_selector = word.starts_with(b"(").then_some(LEVEL_8);
@@ -81,7 +81,7 @@ impl<'a> UsersChange<'a> {
     }
 
     /// In bytes, for the estimate of the work.
-    pub(in crate::kv) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         match self {
             UsersChange::Set { name, rules } => name.len() + rules.len(),
             UsersChange::Delete { names } => names.len(),
@@ -91,7 +91,7 @@ impl<'a> UsersChange<'a> {
 }
 
 impl Users {
-    pub(crate) fn carry_out(&mut self, change: UsersChange<'_>, at: Index) -> Outcome {
+    pub fn carry_out(&mut self, change: UsersChange<'_>, at: Index) -> Outcome {
         let done = match change {
             UsersChange::Set { name, rules } => self.set(name, rules, at),
             UsersChange::Delete { names } => {

@@ -1,10 +1,10 @@
 //! Valkey's rules for databases: `db=1,2`, `alldbs` and `resetdbs`. They need feature level 11.
 
-use crate::kv::redis::{Db, USUAL_DATABASES};
+use crate::redis::{Db, USUAL_DATABASES};
 
 /// A set of the first 16 databases. Only the set of them all includes the further ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Databases(u16);
+pub struct Databases(u16);
 
 const _: () = assert!(USUAL_DATABASES == u16::BITS as usize);
 

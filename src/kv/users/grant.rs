@@ -14,7 +14,7 @@
 //! - A starting node may have accepted a replaced password. It names the user with all its passwords.
 
 use super::{DEFAULT_USER, User, Users};
-use crate::util::sorting;
+use raftkv_util::sorting;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const IS_GRANT: u64 = 1 << 51;
@@ -23,7 +23,7 @@ const IDENTITY_MASK: u64 = (1 << 26) - 1;
 const PERMISSIONS_BITS: u32 = 24;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Grant(u64);
+pub struct Grant(u64);
 
 impl Grant {
     /// For the requests of a node itself, and of `--local-admin`. No change of users concerns those.
@@ -87,7 +87,7 @@ impl Users {
 
     /// Whether it is certain that the grant's user still has the same permissions.
     #[inline]
-    pub(crate) fn honour(&self, grant: Grant) -> bool {
+    pub fn honour(&self, grant: Grant) -> bool {
         self.grants.binary_search(&grant).is_ok()
             || grant == Grant::UNCONDITIONAL
             || self.holder_of(grant).is_some_and(|user| {
@@ -96,7 +96,7 @@ impl Users {
     }
 
     /// `None`: the client is no longer logged in.
-    pub(crate) fn holder_of(&self, grant: Grant) -> Option<&User> {
+    pub fn holder_of(&self, grant: Grant) -> Option<&User> {
         let identity = grant.identity();
         let holder = if grant.0 & IS_UNVERIFIED == 0 {
             self.by_name.values().find(|user| user.created_at() & IDENTITY_MASK == identity)

@@ -19,18 +19,18 @@ mod user;
 
 pub use auth::{AuthAction, AuthChange};
 pub use change::{UsersChange, is_user_name};
-pub(crate) use databases::Databases;
-pub(crate) use grant::Grant;
+pub use databases::Databases;
+pub use grant::Grant;
 pub use role::{Permission, UserRole};
 pub use rule::{KeyAccess, PASSWORD_HASH_BYTES, PasswordHash, Rule, hex};
-pub(crate) use rule::{rule_words, selector_rules};
+pub use rule::{rule_words, selector_rules};
 pub use user::User;
 
-use crate::util::vec_map::VecMap;
+use raftkv_util::vec_map::VecMap;
 use role::ROOT;
 
-use crate::raft::{INDEX_MAX, Index};
-use crate::util::codec::{Malformed, Reader, put_blob, put_u32, put_u64};
+use raftkv_raft::{INDEX_MAX, Index};
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_u32, put_u64};
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -175,7 +175,7 @@ impl Users {
     }
 
     /// Leaves only what the `other` users allow too. No entry has the version of the result.
-    pub(crate) fn restrict_to(&mut self, other: &Users) {
+    pub fn restrict_to(&mut self, other: &Users) {
         let common = self.by_name.iter().filter_map(|(name, user)| {
             let known =
                 other.by_name.get(name).filter(|it| it.created_at() == user.created_at())?;

@@ -2,8 +2,8 @@
 
 use super::UserError;
 use super::rule::KeyAccess;
-use crate::util::codec::Malformed;
-use crate::util::protobuf::{Fields, put_bytes, put_message, put_number};
+use raftkv_util::codec::Malformed;
+use raftkv_util::protobuf::{Fields, put_bytes, put_message, put_number};
 
 /// The role that may do everything.
 pub const ROOT: &str = "root";

@@ -86,7 +86,7 @@ const WORDS: [(&str, Rule<'static>); 13] = [
 pub(super) const CLEAR_SELECTORS: &str = "clearselectors";
 
 /// The words of a line. A selector is one, from its `(` to the first word that ends with `)`.
-pub(crate) fn rule_words(mut line: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub fn rule_words(mut line: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut has_ended = line.is_empty();
     std::iter::from_fn(move || {
         if has_ended {
@@ -102,7 +102,7 @@ pub(crate) fn rule_words(mut line: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// The rules between the parentheses. `None`: the word is no valid selector. No rule in it ends with a
 /// parenthesis, which would end the selector when its user is read from a snapshot.
-pub(crate) fn selector_rules(word: &[u8]) -> Option<Vec<Rule<'_>>> {
+pub fn selector_rules(word: &[u8]) -> Option<Vec<Rule<'_>>> {
     let inner = word.strip_prefix(b"(")?.strip_suffix(b")")?;
     let is_allowed = |rule: &Rule<'_>| {
         use Rule::{Channels, Commands, Keys, ResetChannels, ResetKeys};

@@ -3,9 +3,9 @@
 use super::role::{ROOT, UserRole, allow_range};
 use super::rule::{CLEAR_SELECTORS, KeyAccess, PasswordHash, Rule, hex, selector_rules};
 use super::{Databases, UserError};
-use crate::kv::glob;
-use crate::raft::Index;
-use crate::util::vec_map::VecMap;
+use crate::glob;
+use raftkv_raft::Index;
+use raftkv_util::vec_map::VecMap;
 use std::iter;
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -131,7 +131,7 @@ impl User {
         self.needs_no_password
     }
 
-    pub(crate) fn password_hashes(&self) -> &[PasswordHash] {
+    pub fn password_hashes(&self) -> &[PasswordHash] {
         &self.passwords
     }
 
@@ -149,11 +149,11 @@ impl User {
         iter::once(self).chain(&self.selectors).chain(self.by_roles.as_deref())
     }
 
-    pub(crate) fn selectors(&self) -> &[User] {
+    pub fn selectors(&self) -> &[User] {
         &self.selectors
     }
 
-    pub(crate) fn databases(&self) -> Databases {
+    pub fn databases(&self) -> Databases {
         self.databases
     }
 

@@ -17,8 +17,8 @@ mod tests;
 use super::resolver::Query;
 use super::tls::TlsMode;
 use super::{ConnId, NetConfig, PeerAddress, ResolverConfig};
-use crate::util::vec_map::VecMap;
 use mio::Registry;
+use raftkv_util::vec_map::VecMap;
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
@@ -358,7 +358,7 @@ struct Turn<'a> {
 }
 
 /// A duration for a person: `0.3 s`, `12 s`.
-pub(crate) fn seconds(duration: Duration) -> String {
+pub fn seconds(duration: Duration) -> String {
     let ms = duration.as_millis();
     let tenths = (ms + 50) / 100;
     if tenths < 100 {

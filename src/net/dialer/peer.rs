@@ -4,8 +4,8 @@ use super::{
     ASKED_AGAIN_AFTER, Attempt, Connecting, DialState, DialStep, DialedPeer, FIRST_PAUSE,
     LAST_ADDRESS_AFTER, PROBE_PAUSE, PROMPT_ATTEMPTS, Turn, seconds,
 };
-use crate::net::resolver::{Query, ResolveState};
-use crate::net::{ConnId, DNS_TOKEN, PeerAddress};
+use crate::resolver::{Query, ResolveState};
+use crate::{ConnId, DNS_TOKEN, PeerAddress};
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 

@@ -28,7 +28,7 @@ const WEAK_GROUPS: &str =
     "MEDIUM LOW EXP EXPORT NULL aNULL eNULL MD5 SHA1 RC4 DES 3DES DSS PSK SRP kRSA";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct TlsPort {
+pub struct TlsPort {
     pub port: u16,
     /// The certificate, the key, and then the CAs of clients.
     pub files: Vec<PathBuf>,
@@ -41,8 +41,8 @@ pub(crate) struct TlsPort {
     pub prefers_own_order: bool,
 }
 
-pub(crate) struct PortCredentials {
-    pub(in crate::net) server: Arc<ServerConfig>,
+pub struct PortCredentials {
+    pub(crate) server: Arc<ServerConfig>,
     pub(super) names_users: bool,
 }
 

@@ -54,7 +54,8 @@ impl TlsCredentials {
 
     /// Like `new`, but errors have the paths.
     #[cold]
-    pub(crate) fn of_files(ca: &PemFile<'_>, own: Option<OwnFiles<'_>>) -> Result<Self, String> {
+    #[doc(hidden)]
+    pub fn of_files(ca: &PemFile<'_>, own: Option<OwnFiles<'_>>) -> Result<Self, String> {
         let provider = Arc::new(provider());
         let cas = certificates("the CA", ca)?;
         let roots = Arc::new(roots(&cas)?);
@@ -105,12 +106,14 @@ impl TlsCredentials {
     }
 
     /// Whether others accept the own certificate when this program dials them.
-    pub(crate) fn check_own_as_client(&self) -> Result<(), String> {
+    #[doc(hidden)]
+    pub fn check_own_as_client(&self) -> Result<(), String> {
         let (own, others) = self.own.split_first().ok_or("it has no certificate")?;
         self.clients.verify_client_cert(own, others, UnixTime::now()).map(|_| ()).map_err(in_words)
     }
 
-    pub(crate) fn has_extended_key_usage(&self) -> bool {
+    #[doc(hidden)]
+    pub fn has_extended_key_usage(&self) -> bool {
         has_extended_key_usage(&self.own)
     }
 
@@ -119,7 +122,8 @@ impl TlsCredentials {
         self.end_of_chain().map(|end| end.at)
     }
 
-    pub(crate) fn end_of_chain(&self) -> Option<ChainEnd> {
+    #[doc(hidden)]
+    pub fn end_of_chain(&self) -> Option<ChainEnd> {
         end_of_chain(&self.own, &self.cas)
     }
 }

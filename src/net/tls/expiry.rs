@@ -7,7 +7,7 @@ use std::time::Duration;
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ChainEnd {
+pub struct ChainEnd {
     /// Since the Unix epoch.
     pub at: Duration,
     /// The common name of the CA that ends first. `None`: the certificate itself does.

@@ -10,7 +10,7 @@ const ALTERNATIVE_NAMES: &[u8] = &[0x55, 0x1d, 0x11];
 const DNS_NAME: u8 = 0x82;
 const IP_ADDRESS: u8 = 0x87;
 
-pub(crate) struct IssuedCertificate {
+pub struct IssuedCertificate {
     /// The common names of the CA and of the subject.
     pub issuer: String,
     pub name: String,

@@ -27,7 +27,7 @@ const SERVER_AUTH: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x01];
 
 /// What is verified of the server's certificate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Verification {
+pub enum Verification {
     #[default]
     ChainAndName,
     Chain,
@@ -35,7 +35,7 @@ pub(crate) enum Verification {
     None,
 }
 
-pub(crate) struct StoreTrust {
+pub struct StoreTrust {
     pub cas: Vec<CertificateDer<'static>>,
     pub verification: Verification,
 }
@@ -48,7 +48,7 @@ impl StoreTrust {
 }
 
 /// The settings of a client.
-pub(crate) struct StoreTls(Arc<ClientConfig>);
+pub struct StoreTls(Arc<ClientConfig>);
 
 impl From<&TlsCredentials> for StoreTls {
     fn from(credentials: &TlsCredentials) -> Self {

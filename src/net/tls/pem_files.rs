@@ -5,8 +5,8 @@
 
 use super::credentials::in_words;
 use super::der::SEQUENCE;
-use crate::util::text_file::plain_string;
-use crate::util::watched_files::read_file;
+use raftkv_host::text_file::plain_string;
+use raftkv_host::watched_files::read_file;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -43,7 +43,7 @@ const OTHER_KEY_KINDS: [(&[u8], &str); 9] = [
 const ODD_RSA: &str = "an RSA key of this size or exponent";
 
 /// The contents of a file, with the path that errors name. It has no `Debug`, which would show a key.
-pub(crate) struct PemFile<'a> {
+pub struct PemFile<'a> {
     bytes: Cow<'a, [u8]>,
     path: Option<&'a Path>,
 }
@@ -64,7 +64,7 @@ impl<'a> PemFile<'a> {
 }
 
 /// A certificate chain and its key.
-pub(crate) type OwnFiles<'a> = (PemFile<'a>, PemFile<'a>);
+pub type OwnFiles<'a> = (PemFile<'a>, PemFile<'a>);
 
 /// The error for a certificate and a key that are each usable, but not together.
 pub(super) fn mismatch((certificate, key): &OwnFiles<'_>, error: rustls::Error) -> String {
@@ -121,7 +121,7 @@ pub(super) fn key(
 
 /// rustls would silently skip a part whose first line is indented, or follows the last line of another
 /// part without a line end.
-pub(crate) fn tidy_pem(file: &[u8]) -> String {
+pub fn tidy_pem(file: &[u8]) -> String {
     let text = plain_string(file).replace("----------BEGIN", "-----\n-----BEGIN");
     text.lines().flat_map(|line| [line.trim(), "\n"]).collect()
 }

@@ -8,13 +8,13 @@
 //! applied it. So announcements stop before any entry that changes more than data, or that changes a
 //! queue which it does not name.
 
-use crate::kv::{Command, EntryKind, Envelope, QueuesChange};
-use crate::node::Node;
-use crate::raft::{Index, Payload};
+use crate::Node;
+use raftkv_kv::{Command, EntryKind, Envelope, QueuesChange};
+use raftkv_raft::{Index, Payload};
 
 /// Each term of a leader begins with the default.
 #[derive(Debug, Default)]
-pub(in crate::node) struct Announcing {
+pub(crate) struct Announcing {
     is_distant: bool,
     /// The unapplied entries up to this one change only data.
     checked: Index,
@@ -44,7 +44,7 @@ fn changes_only_data(payload: &Payload) -> bool {
 impl Node {
     /// Call this before a flush.
     #[inline]
-    pub(crate) fn plan_announcement(&mut self, is_distant: bool) {
+    pub fn plan_announcement(&mut self, is_distant: bool) {
         self.announcing.is_distant = is_distant;
         if is_distant {
             self.find_awaited_entry();
@@ -52,13 +52,13 @@ impl Node {
     }
 
     /// The next entry's answer has to follow something that the leader sends when it applies that entry.
-    pub(crate) fn withhold_next_entry(&mut self) {
+    pub fn withhold_next_entry(&mut self) {
         self.announcing.paused_until = self.raft.log().last().index + 1;
     }
 
     /// The flush has synced the log.
     #[inline]
-    pub(in crate::node) fn announce_synced(&mut self) {
+    pub(crate) fn announce_synced(&mut self) {
         // The pops that a push serves lie behind it, and its client's next read must see them too.
         if self.announcing.is_distant && Some(self.find_awaited_entry()) > self.raft.read_index() {
             self.raft.announce(self.announcing.checked);

@@ -1,22 +1,22 @@
 //! The leader's part in finding the outcome of a request without its answer (`pipeline/recovery.rs`).
 
-use crate::kv::{Answer, Envelope, FailureCode, Request};
-use crate::node::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
-use crate::node::pipeline::Trace;
-use crate::node::{Node, Origin, Routing, Submission, Submitted, TermTag};
-use crate::raft::{Bytes, NodeId, Payload};
+use crate::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
+use crate::pipeline::Trace;
+use crate::{Node, Origin, Routing, Submission, Submitted, TermTag};
+use raftkv_kv::{Answer, Envelope, FailureCode, Request};
+use raftkv_raft::{Bytes, NodeId, Payload};
 
 /// Ids further below a fence are those of another process, which begins at a random id.
 const FENCED_IDS: u64 = 1 << 32;
 
 /// Whether a fence concerns this request. One of an earlier process may be applied after a restart.
-pub(in crate::node) fn is_behind_fence(id: u64, fence: u64) -> bool {
+pub(crate) fn is_behind_fence(id: u64, fence: u64) -> bool {
     id < fence && fence - id < FENCED_IDS
 }
 
 /// What a leader keeps of its own client's write, in case it is deposed.
 #[derive(Debug)]
-pub(in crate::node) struct Retry {
+pub(crate) struct Retry {
     pub client: u64,
     /// For the effects of a script, this is its call.
     pub command: Bytes,
@@ -26,7 +26,7 @@ pub(in crate::node) struct Retry {
 
 impl Node {
     /// Whether the peer can still take this leader's entry for the outcome of its request.
-    pub(in crate::node) fn may_append_for(&self, peer: NodeId, id: u64, term: TermTag) -> bool {
+    pub(crate) fn may_append_for(&self, peer: NodeId, id: u64, term: TermTag) -> bool {
         let mut later = self.fences.range((peer, id)..=(peer, id.saturating_add(FENCED_IDS)));
         term == TermTag::of(self.raft.term())
             && !self.is_below_floor()
@@ -34,7 +34,7 @@ impl Node {
     }
 
     /// A fence gets no answer. If it does not reach the log, the peer sends another.
-    pub(in crate::node) fn append_fence(&mut self, node: NodeId, id: u64, term: TermTag) {
+    pub(crate) fn append_fence(&mut self, node: NodeId, id: u64, term: TermTag) {
         if self.raft.is_leader() && self.may_append_for(node, id, term) {
             self.fences.retain(|it| it.0 != node || !is_behind_fence(it.1, id));
             self.fences.insert((node, id));
@@ -46,7 +46,7 @@ impl Node {
 
     /// This node no longer leads. Its own clients' writes wait for the log, and the others' writes are
     /// answered as soon as it is certain that this node will not apply them in its term.
-    pub(in crate::node) fn give_up_writes(&mut self) {
+    pub(crate) fn give_up_writes(&mut self) {
         let (log, commit_index) = (self.raft.log(), self.raft.commit_index());
         // Committed writes will still be applied here, and are answered then. But the new leader's first
         // message may have replaced entries and committed the new ones. So the terms must match too.

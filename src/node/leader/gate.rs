@@ -16,13 +16,13 @@
 
 use super::pending_writes::PENDING_WORK_MAX;
 use super::queue::{Gate, RequestSource};
-use crate::kv::Failure;
-use crate::node::checks::Checked;
-use crate::node::{NoGrowth, Node};
+use crate::checks::Checked;
+use crate::{NoGrowth, Node};
+use raftkv_kv::Failure;
 
 impl Node {
     #[inline]
-    pub(crate) fn is_gate_closed(&self) -> bool {
+    pub fn is_gate_closed(&self) -> bool {
         // The other half is for the last write, and for the leader's own entries.
         let is_pending =
             |index| index > self.machine.applied() || self.writes.index_debt.has_upto(index);
@@ -48,13 +48,13 @@ impl Node {
     }
 
     /// Whether pending writes, and not the store itself, may be the cause of a lack of space.
-    pub(in crate::node) fn is_space_in_doubt(&self) -> bool {
+    pub(crate) fn is_space_in_doubt(&self) -> bool {
         (self.writes.growth_bytes() > 0 || self.largest_unapplied_bytes() > 0)
             && self.no_growth() != Some(NoGrowth::Store)
     }
 
     /// Whether a new request with this failure gets a lane, where it is checked again.
-    pub(in crate::node) fn may_get_space(&self, failure: &Failure) -> bool {
+    pub(crate) fn may_get_space(&self, failure: &Failure) -> bool {
         failure.is_store_full() && self.raft.is_leader()
     }
 
@@ -72,14 +72,14 @@ impl Node {
 
     /// Whether the next script may run. It gets Redis's `OOM` only from a store that stays full.
     #[inline]
-    pub(crate) fn admit_script(&mut self) -> bool {
+    pub fn admit_script(&mut self) -> bool {
         !(self.is_gate_closed()
             || (self.is_store_full() && self.await_space(false))
             || (self.has_much_index_debt() && self.await_log()))
     }
 
     /// A script has got that `OOM`. Returns whether it has to run again after the gate has opened.
-    pub(crate) fn await_removals_of(&mut self, source: RequestSource) -> bool {
+    pub fn await_removals_of(&mut self, source: RequestSource) -> bool {
         self.writes.has_removal_of(source) && self.await_log()
     }
 
@@ -100,9 +100,9 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use crate::kv::{Evictable, EvictionPolicy};
-    use crate::node::testing::*;
-    use crate::node::{BuilderSize, Node, Routing};
+    use crate::testing::*;
+    use crate::{BuilderSize, Node, Routing};
+    use raftkv_kv::{Evictable, EvictionPolicy};
 
     fn exists(node: &Node, key: &str) -> bool {
         node.machine().store().is_collection(key.as_bytes())

@@ -1,18 +1,18 @@
 //! The leader writes into the entry of a worker's pop which of its elements are jobs
 //! (`kv/queues/libraries.rs`).
 
-use crate::kv::redis::{Db, Invocation, RedisOp, Writing};
-use crate::kv::rules::MARKED_JOBS;
-use crate::kv::{Command, Holder, Marks, Request, marks_of_pop};
-use crate::node::Node;
+use crate::Node;
+use raftkv_kv::redis::{Db, Invocation, RedisOp, Writing};
+use raftkv_kv::rules::MARKED_JOBS;
+use raftkv_kv::{Command, Holder, Marks, Request, marks_of_pop};
 
 impl Node {
     /// Whether entries may have marks.
-    pub(crate) fn marks_jobs(&self) -> bool {
+    pub fn marks_jobs(&self) -> bool {
         self.raft.membership().level >= MARKED_JOBS
     }
 
-    pub(in crate::node) fn marks_of(&self, db: Db, pop: &Invocation<'_>) -> Marks<'static> {
+    pub(crate) fn marks_of(&self, db: Db, pop: &Invocation<'_>) -> Marks<'static> {
         let marks = self.marks_jobs().then(|| marks_of_pop(self.machine.store(), db, pop));
         marks.flatten().unwrap_or(Marks::NONE)
     }

@@ -16,24 +16,20 @@ pub(super) mod scripts;
 mod undo;
 pub(super) mod write_runs;
 
-use crate::kv::{Answer, FailureCode, QueuesChange, ReadOp, Request};
-use crate::node::answers::failure;
-use crate::node::checks::{Accepted, Checked};
-use crate::node::long_outcomes;
-use crate::node::memory::indexes::IndexDebt;
-use crate::node::{
+use crate::answers::failure;
+use crate::checks::{Accepted, Checked};
+use crate::long_outcomes;
+use crate::memory::indexes::IndexDebt;
+use crate::{
     Forward, ForwardBody, Node, Origin, Routing, SCRIPT_STATE_BYTES, Submission, Submitted,
 };
-use crate::raft::{NodeId, QUEUED_BYTES_MAX};
+use raftkv_kv::{Answer, FailureCode, QueuesChange, ReadOp, Request};
+use raftkv_raft::{NodeId, QUEUED_BYTES_MAX};
 
 impl Node {
     /// Returns the length in bytes of the requested value, as far as it is known.
     #[inline]
-    pub(in crate::node) fn take_as_leader(
-        &mut self,
-        request: Submitted,
-        accepted: &Accepted,
-    ) -> usize {
+    pub(crate) fn take_as_leader(&mut self, request: Submitted, accepted: &Accepted) -> usize {
         if let Accepted::Checked(checked) = accepted
             && !checked.builds
             && !self.queue.is_behind(&request)
@@ -91,7 +87,7 @@ impl Node {
 
     /// A peer forwards a client's request. If this node does not lead either, it says so and does not
     /// forward again. So no request goes in circles.
-    pub(crate) fn take_forward(&mut self, from: NodeId, forward: Forward) {
+    pub fn take_forward(&mut self, from: NodeId, forward: Forward) {
         let Forward { id, client, users, term, body } = forward;
         let origin = Origin::Peer { node: from, id, client, bytes: 0, users, term };
         let submission = match body {
@@ -137,7 +133,7 @@ impl Node {
 
     /// Whether only one client of the peer would notice if this had to wait. The peer's own messages
     /// concern all its clients and have short answers, so they pass the requests that wait.
-    pub(crate) fn may_delay(&self, forward: &Forward) -> bool {
+    pub fn may_delay(&self, forward: &Forward) -> bool {
         let ForwardBody::Submission(submission) = &forward.body else { return false };
         let names_due_keys = forward.client == 0
             && matches!(
@@ -158,7 +154,7 @@ impl Node {
         self.forwarded.values().sum()
     }
 
-    pub(in crate::node) fn notice_lost_leadership(&mut self) {
+    pub(crate) fn notice_lost_leadership(&mut self) {
         let leads = self.raft.is_leader().then(|| self.raft.term());
         let led_term = std::mem::replace(&mut self.led_term, leads);
         if led_term == leads {

@@ -2,18 +2,18 @@
 
 use super::fences::Retry;
 use super::queue::RequestSource;
-use crate::node::Origin;
-use crate::node::in_order::InOrder;
-use crate::node::memory::indexes::IndexDebt;
-use crate::raft::{Index, Term};
+use crate::Origin;
+use crate::in_order::InOrder;
+use crate::memory::indexes::IndexDebt;
+use raftkv_raft::{Index, Term};
 use std::collections::BTreeMap;
 
-/// The most work ([`crate::kv::Needs`]) of all pending writes, about a second. At the limit, further
+/// The most work ([`raftkv_kv::Needs`]) of all pending writes, about a second. At the limit, further
 /// writes wait (`gate.rs`). Otherwise the log in memory would grow, and every write would wait for it.
 pub const PENDING_WORK_MAX: u64 = 1_000_000_000;
 
 #[derive(Debug)]
-pub(in crate::node) struct PendingWrite {
+pub(crate) struct PendingWrite {
     pub term: Term,
     pub origin: Origin,
     /// Its estimated cost.
@@ -25,7 +25,7 @@ pub(in crate::node) struct PendingWrite {
 
 /// By index.
 #[derive(Debug, Default)]
-pub(in crate::node) struct PendingWrites {
+pub(crate) struct PendingWrites {
     writes: InOrder<Index, PendingWrite>,
     /// Sums over all of them.
     work: u64,

@@ -3,11 +3,11 @@
 use super::fences::Retry;
 use super::queue::source_of;
 use super::scripts::ScriptRequest;
-use crate::kv::{Answer, Command, ENTRY_WORK_MAX, Envelope, Executed, Request, Seen, Stamp};
-use crate::node::answers::overloaded;
-use crate::node::checks::Checked;
-use crate::node::{Node, Origin, PendingWrite, Routing, TermTag};
-use crate::raft::{Bytes, NodeId, Payload, ProposeError};
+use crate::answers::overloaded;
+use crate::checks::Checked;
+use crate::{Node, Origin, PendingWrite, Routing, TermTag};
+use raftkv_kv::{Answer, Command, ENTRY_WORK_MAX, Envelope, Executed, Request, Seen, Stamp};
+use raftkv_raft::{Bytes, NodeId, Payload, ProposeError};
 
 /// Who learns the outcome of an entry from the log if this leader cannot answer
 /// (`pipeline/recovery.rs`).
@@ -45,7 +45,7 @@ impl Caller<'_> {
 impl Node {
     /// At the leader: proposes a write, after the removal of the due keys that it would meet.
     #[inline]
-    pub(in crate::node) fn take_write(
+    pub(crate) fn take_write(
         &mut self,
         origin: Origin,
         request: Request,
@@ -77,8 +77,8 @@ impl Node {
         {
             return self.answer_written(origin, executed);
         }
-        if crate::kv::undo::Undo::of(&command).is_some_and(|undo| self.is_overtaken(&undo)) {
-            let (index, outcome) = (self.machine.applied(), crate::kv::Outcome::Swapped(false));
+        if raftkv_kv::undo::Undo::of(&command).is_some_and(|undo| self.is_overtaken(&undo)) {
+            let (index, outcome) = (self.machine.applied(), raftkv_kv::Outcome::Swapped(false));
             return self.answer_written(origin, Executed { index, outcome });
         }
         let allowance_bytes = match self.allowance_for(checked) {
@@ -148,7 +148,7 @@ impl Node {
         *command = envelope.seal_dated(stamp.encode(), date_ms);
     }
 
-    pub(in crate::node) fn fail_proposal(&mut self, origin: Origin, error: ProposeError) {
+    pub(crate) fn fail_proposal(&mut self, origin: Origin, error: ProposeError) {
         match error {
             ProposeError::NotLeader | ProposeError::HandingOver => self.fail_not_leader(origin),
             ProposeError::Overloaded => {

@@ -13,14 +13,14 @@
 //! The node releases the lanes one after the other (`release.rs`).
 
 use super::scripts::ScriptRequest;
-use crate::kv::Request;
-use crate::node::{Origin, Routing, Submitted};
-use crate::raft::{Index, NodeId, Term};
+use crate::{Origin, Routing, Submitted};
+use raftkv_kv::Request;
+use raftkv_raft::{Index, NodeId, Term};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The peer that has forwarded a request, if any, and the number of the client.
-pub(crate) type RequestSource = (Option<NodeId>, u64);
+pub type RequestSource = (Option<NodeId>, u64);
 
 #[inline]
 pub(super) fn source_of(origin: Origin, routing: Routing) -> RequestSource {
@@ -43,7 +43,7 @@ pub(super) enum Gate {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct LeaderQueue {
+pub struct LeaderQueue {
     /// No lane is empty.
     lanes: BTreeMap<RequestSource, VecDeque<Submitted>>,
     /// The number of requests in all lanes.
@@ -87,13 +87,13 @@ impl LeaderQueue {
 
     /// Whether any request waits in a lane, or any new write would.
     #[inline]
-    pub(in crate::node) fn delays_requests(&self) -> bool {
+    pub(crate) fn delays_requests(&self) -> bool {
         self.defers_writes || self.queued > 0
     }
 
     /// Whether a write of this source would wait behind something.
     #[inline]
-    pub(in crate::node) fn delays_writes_of(&self, source: RequestSource) -> bool {
+    pub(crate) fn delays_writes_of(&self, source: RequestSource) -> bool {
         !self.is_empty() && (self.has_lane(source) || self.unplaced.contains_key(&source))
     }
 
@@ -199,14 +199,14 @@ impl LeaderQueue {
     }
 
     /// Leaves the gate as it is, because it waits for entries that are in the log.
-    pub(in crate::node) fn take_all(&mut self) -> impl Iterator<Item = Submitted> + use<> {
+    pub(crate) fn take_all(&mut self) -> impl Iterator<Item = Submitted> + use<> {
         let empty = LeaderQueue { gate: self.gate, ..LeaderQueue::default() };
         let LeaderQueue { scripts, lanes, .. } = std::mem::replace(self, empty);
         scripts.into_iter().map(ScriptRequest::into_submitted).chain(lanes.into_values().flatten())
     }
 
     #[cfg(feature = "simulation")]
-    pub(in crate::node) fn origins(&self) -> impl Iterator<Item = Origin> {
+    pub(crate) fn origins(&self) -> impl Iterator<Item = Origin> {
         let queued = self.lanes.values().flatten().map(|it| it.origin);
         self.scripts.iter().map(ScriptRequest::caller).chain(queued)
     }

@@ -4,21 +4,21 @@
 //! once it has closed the gate, so one pipeline keeps no other client waiting.
 
 use super::queue::{Gate, RequestSource};
-use crate::kv::{Answer, Request};
-use crate::node::checks::Checked;
-use crate::node::{Node, Submitted};
-use crate::raft::{Bytes, Index};
+use crate::checks::Checked;
+use crate::{Node, Submitted};
+use raftkv_kv::{Answer, Request};
+use raftkv_raft::{Bytes, Index};
 
 /// A builder that is next. Its owner must give it back to [`Node::release_builder`].
 #[derive(Debug)]
-pub(crate) struct Builder {
+pub struct Builder {
     source: RequestSource,
     request: Submitted,
     checked: Checked,
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum BuilderSize {
+pub enum BuilderSize {
     /// It was tried on the state at the end of the log, and shares its commit.
     Small { growth_bytes: usize },
     /// Nothing bounds its result, so it runs alone.
@@ -38,7 +38,7 @@ impl Builder {
 impl Node {
     /// Whether [`Node::release_queue`] has anything to do.
     #[inline]
-    pub(in crate::node) fn may_release_queue(&self) -> bool {
+    pub(crate) fn may_release_queue(&self) -> bool {
         !self.queue.is_empty()
             && (self.has_lost_lanes()
                 || (self.queue.may_pop() && self.serves_queue() && !self.is_gate_closed()))
@@ -50,17 +50,14 @@ impl Node {
 
     /// Whether the lanes are those of a term that this node no longer leads.
     #[inline]
-    pub(crate) fn has_lost_lanes(&self) -> bool {
+    pub fn has_lost_lanes(&self) -> bool {
         self.queue.is_outdated(self.raft.is_leader().then(|| self.raft.term()))
     }
 
     /// Releases all that may pass the gate. `try_builder` returns whether the turn has time for another
     /// builder. The lanes of a lost term return to their clients, so the runner must have given back its
     /// scripts, which precede them.
-    pub(crate) fn release_queue(
-        &mut self,
-        mut try_builder: impl FnMut(&mut Node, Builder) -> bool,
-    ) {
+    pub fn release_queue(&mut self, mut try_builder: impl FnMut(&mut Node, Builder) -> bool) {
         if self.has_lost_lanes() {
             return self.reroute_queue(Vec::new());
         }
@@ -120,7 +117,7 @@ impl Node {
     }
 
     /// Returns the index of the builder's entry, if that is the only new one.
-    pub(crate) fn release_builder(&mut self, builder: Builder, size: BuilderSize) -> Option<Index> {
+    pub fn release_builder(&mut self, builder: Builder, size: BuilderSize) -> Option<Index> {
         let Builder { source, request, checked } = builder;
         let index = self.raft.log().last().index + 1;
         if let BuilderSize::Small { growth_bytes } = size {

@@ -2,16 +2,16 @@
 //! (`kv/bulk_load/undo.rs`). An entry commits only together with the log before it, so the check holds
 //! under every later leader, and needs nothing in the state.
 
-use crate::kv::Envelope;
-use crate::kv::undo::Undo;
-use crate::node::Node;
+use crate::Node;
+use raftkv_kv::Envelope;
+use raftkv_kv::undo::Undo;
 
 /// The leader reads at most so much of its log for one step. An undo that is further behind reads on.
 const UNSEEN_BYTES_MAX: usize = 4 << 20;
 
 impl Node {
     #[cold]
-    pub(in crate::node) fn is_overtaken(&self, undo: &Undo<'_>) -> bool {
+    pub(crate) fn is_overtaken(&self, undo: &Undo<'_>) -> bool {
         let log = self.raft.log();
         let (mut unseen, mut bytes) = (Vec::new(), 0);
         for index in undo.seen.saturating_add(1)..=log.last().index {

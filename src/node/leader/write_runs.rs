@@ -6,18 +6,18 @@
 //! might wait or fail takes the way of `pipeline/mod.rs`.
 
 use super::proposals::Caller;
-use crate::kv::entry::op::{Op, Ops};
-use crate::kv::{Command, Expiry, FLOOR_LEVEL, FeatureLevel, Grant, NeedsSum, Stamp};
-use crate::node::checks::Checked;
-use crate::node::{Node, Origin, Ticket};
-use crate::raft::{Bytes, Index, Term};
+use crate::checks::Checked;
+use crate::{Node, Origin, Ticket};
+use raftkv_kv::entry::op::{Op, Ops};
+use raftkv_kv::{Command, Expiry, FLOOR_LEVEL, FeatureLevel, Grant, NeedsSum, Stamp};
+use raftkv_raft::{Bytes, Index, Term};
 
 /// The longest write of a run.
-pub(crate) const RUN_WRITE_BYTES_MAX: usize = 4096;
+pub const RUN_WRITE_BYTES_MAX: usize = 4096;
 
 /// What holds for all writes of a run. It is valid only until the node gets any other input.
 #[derive(Debug)]
-pub(crate) struct WriteRun {
+pub struct WriteRun {
     client: u64,
     users: Index,
     /// No key or value of such a write exceeds the limit of any member.
@@ -32,7 +32,7 @@ pub(crate) struct WriteRun {
 
 /// A write that [`Node::propose_in_run`] takes.
 #[derive(Debug)]
-pub(crate) struct RunWrite(Checked);
+pub struct RunWrite(Checked);
 
 impl RunWrite {
     /// The approximate length of the answer in bytes.
@@ -59,7 +59,7 @@ impl Node {
 
     /// `users` is as in [`Node::request_as`]. `None`: this client's writes need all checks now.
     #[inline]
-    pub(crate) fn begin_write_run(&mut self, client: u64, users: Index) -> Option<WriteRun> {
+    pub fn begin_write_run(&mut self, client: u64, users: Index) -> Option<WriteRun> {
         if !self.is_ready_for(client, users) {
             return None;
         }
@@ -81,7 +81,7 @@ impl Node {
 
     /// `None`: the run ends before this write.
     #[inline]
-    pub(crate) fn check_in_run(&self, run: &WriteRun, bytes: &[u8]) -> Option<RunWrite> {
+    pub fn check_in_run(&self, run: &WriteRun, bytes: &[u8]) -> Option<RunWrite> {
         let (store, times) = (self.machine.store(), self.times());
         if bytes.len() > run.write_bytes_max
             || self.writes.growth_bytes() >= run.pending_bytes_max
@@ -116,7 +116,7 @@ impl Node {
             ..Checked::default()
         };
         debug_assert_eq!(
-            self.check_command(bytes, crate::node::checks::Writer::Client).as_ref(),
+            self.check_command(bytes, crate::checks::Writer::Client).as_ref(),
             Ok(&checked),
             "a run skips only checks that pass"
         );
@@ -125,7 +125,7 @@ impl Node {
 
     /// Returns the last index of the log.
     #[inline]
-    pub(crate) fn propose_in_run(
+    pub fn propose_in_run(
         &mut self,
         run: &WriteRun,
         ticket: Ticket,

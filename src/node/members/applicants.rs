@@ -8,9 +8,9 @@
 //! makes one change at a time.
 
 use super::Cluster;
-use crate::node::{NodeMessage, Peer, Standing};
-use crate::raft::{Membership, MembershipChange, NodeId, Raft, number};
-use crate::util::vec_map::VecMap;
+use crate::{NodeMessage, Peer, Standing};
+use raftkv_raft::{Membership, MembershipChange, NodeId, Raft, number};
+use raftkv_util::vec_map::VecMap;
 
 /// How many nodes may wait to be admitted. The leader ignores further applications until there is room.
 const APPLICANTS_MAX: usize = 32;

@@ -32,55 +32,39 @@
 //! so a new cluster is bootstrapped.
 
 use super::Cluster;
-use crate::kv::{NEWEST_LEVEL, check_members};
-use crate::node::peers::Peers;
-use crate::node::{NodeConfig, NodeMessage, Peer};
-use crate::raft::{Distrust, FOUNDING_TERM, Member, Membership, NodeId, Payload, Raft, number};
+use crate::peers::Peers;
+use crate::{NodeConfig, NodeMessage, Peer};
+use raftkv_kv::{NEWEST_LEVEL, check_members};
+use raftkv_raft::{
+    Distrust, FOUNDING_TERM, Member, Membership, NodeId, Payload, Raft, Standing, number,
+};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// A node's join state: whether it belongs to a cluster. It tells the others when it connects, and
-/// whenever that changes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
-    /// Its disk holds nothing: it belongs to no cluster and never did.
-    Empty,
-    /// Its disk is empty or holds only a term, and it knows that there is a cluster: a member is
-    /// connected, or has sent it a message.
-    Contacted,
-    /// Its disk has lost so much that it no longer knows its cluster.
-    Lost,
-    Member {
-        cluster_id: u64,
-    },
+/// If a disk holds nothing but the term of a bootstrap, it counts as empty: a crash interrupted that
+/// bootstrap before anybody heard of it.
+pub(super) fn join_state(raft: &Raft) -> Standing {
+    if raft.is_founded() {
+        Standing::Member { cluster_id: raft.membership().cluster_id }
+    } else if !has_nothing(raft) {
+        Standing::Lost
+    } else if raft.term() > FOUNDING_TERM {
+        Standing::Contacted
+    } else {
+        Standing::Empty
+    }
 }
 
-impl Standing {
-    /// If a disk holds nothing but the term of a bootstrap, it counts as empty: a crash interrupted that
-    /// bootstrap before anybody heard of it.
-    pub(super) fn of(raft: &Raft) -> Self {
-        if raft.is_founded() {
-            Standing::Member { cluster_id: raft.membership().cluster_id }
-        } else if !has_nothing(raft) {
-            Standing::Lost
-        } else if raft.term() > FOUNDING_TERM {
-            Standing::Contacted
-        } else {
-            Standing::Empty
-        }
+/// The same, but an empty node that is connected to a member of a cluster says that it knows one.
+pub(super) fn join_state_to_tell(raft: &Raft, peers: &Peers) -> Standing {
+    match join_state(raft) {
+        Standing::Empty if meets_a_cluster(peers) => Standing::Contacted,
+        standing => standing,
     }
+}
 
-    /// The same, but an empty node that is connected to a member of a cluster says that it knows one.
-    pub(super) fn to_tell(raft: &Raft, peers: &Peers) -> Self {
-        match Standing::of(raft) {
-            Standing::Empty if meets_a_cluster(peers) => Standing::Contacted,
-            standing => standing,
-        }
-    }
-
-    pub(super) fn has_no_data(self) -> bool {
-        matches!(self, Standing::Empty | Standing::Contacted)
-    }
+pub(super) fn has_no_data(state: Standing) -> bool {
+    matches!(state, Standing::Empty | Standing::Contacted)
 }
 
 #[derive(Debug)]
@@ -108,14 +92,14 @@ impl Bootstrap {
     pub fn tick(&mut self, cluster: &mut Cluster<'_>) {
         let own = number(cluster.raft.id());
         let may_begin = cluster.config.initial.first_key_value().is_some_and(|(at, _)| *at == own)
-            && Standing::to_tell(cluster.raft, cluster.peers) == Standing::Empty
+            && join_state_to_tell(cluster.raft, cluster.peers) == Standing::Empty
             && waits_for(cluster.config, cluster.peers).is_empty();
         if !may_begin {
             self.question = None;
         } else if self.are_all_empty_now(cluster) {
             self.write_first_entry(cluster);
         }
-        let standing = Standing::to_tell(cluster.raft, cluster.peers);
+        let standing = join_state_to_tell(cluster.raft, cluster.peers);
         for id in cluster.peers.take_unaware_of(standing) {
             cluster.messages.push((id, NodeMessage::Standing { question: 0, standing }));
         }
@@ -215,7 +199,7 @@ pub(super) fn meets_a_cluster(peers: &Peers) -> bool {
 }
 
 pub(super) fn answer_question(from: NodeId, question: u64, cluster: &mut Cluster<'_>) {
-    let standing = Standing::to_tell(cluster.raft, cluster.peers);
+    let standing = join_state_to_tell(cluster.raft, cluster.peers);
     if cluster.peers.note_standing_sent(from, standing) {
         cluster.messages.push((from, NodeMessage::Standing { question, standing }));
     }
@@ -240,7 +224,7 @@ fn spread_first_entry(cluster: &mut Cluster<'_>) {
         _ => return,
     };
     let again = cluster.is_heartbeat_due() && cluster.raft.leader().is_none();
-    let needs = |peer: &Peer| peer.standing.has_no_data() && first.is_voter(peer.id);
+    let needs = |peer: &Peer| has_no_data(peer.standing) && first.is_voter(peer.id);
     for id in cluster.peers.take_lacking_first_entry(again, needs) {
         cluster.messages.push((id, NodeMessage::Found(Rc::clone(first))));
     }

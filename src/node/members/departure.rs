@@ -10,9 +10,9 @@
 //! leader without such a successor removes itself.
 
 use super::Cluster;
-use crate::kv::{Answer, MemberRequest, Request};
-use crate::node::{Forward, NodeMessage};
-use crate::raft::{Index, MembershipChange, NodeId, Raft, Term};
+use crate::{Forward, NodeMessage};
+use raftkv_kv::{Answer, MemberRequest, Request};
+use raftkv_raft::{Index, MembershipChange, NodeId, Raft, Term};
 
 #[derive(Debug, Default)]
 pub(super) struct Departure {

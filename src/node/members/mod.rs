@@ -10,7 +10,7 @@ mod departure;
 mod transfer;
 
 pub use applicants::Applicant;
-pub use bootstrap::Standing;
+pub use raftkv_raft::Standing;
 
 use super::answers::{failure, overloaded};
 use super::peers::Peers;
@@ -18,13 +18,13 @@ use super::pipeline::LeaderWait;
 use super::rebuild::lets_others_lead;
 use super::submission::RequestIds;
 use super::{DiskSpace, Node, NodeConfig, NodeMessage, Origin, Peer, PendingWrite};
-use crate::kv::{Answer, FailureCode, MemberRequest};
-use crate::raft::{
-    ChangeError, Distrust, HandoverError, Membership, MembershipChange, NodeId, Raft, Term, number,
-};
 use applicants::Applicants;
 use bootstrap::Bootstrap;
 use departure::Departure;
+use raftkv_kv::{Answer, FailureCode, MemberRequest};
+use raftkv_raft::{
+    ChangeError, Distrust, HandoverError, Membership, MembershipChange, NodeId, Raft, Term, number,
+};
 use std::rc::Rc;
 use transfer::{DiskTransfer, RequestedTransfer};
 
@@ -137,7 +137,7 @@ impl Node {
 
     /// Begins a leadership transfer to this voter, if it could take over now. Returns whether it has
     /// begun.
-    pub(crate) fn transfer_if_fit(&mut self, voter: NodeId) -> bool {
+    pub fn transfer_if_fit(&mut self, voter: NodeId) -> bool {
         !self.raft.is_handing_over()
             && self
                 .raft
@@ -150,18 +150,18 @@ impl Node {
     }
 
     /// At the leader: a follower has reported its `--leader-priority`.
-    pub(crate) fn note_priority(&mut self, follower: NodeId, priority: u8) {
+    pub fn note_priority(&mut self, follower: NodeId, priority: u8) {
         self.raft.note_priority(follower, priority);
     }
 
     /// At the leader: a follower has reported its [`Node::unreached_voters`].
-    pub(crate) fn note_unreached(&mut self, follower: NodeId, voters: &[NodeId]) {
+    pub fn note_unreached(&mut self, follower: NodeId, voters: &[NodeId]) {
         self.raft.note_unreached(follower, voters);
     }
 
     /// The other voters that do not answer this node. A connection that is open may carry nothing, or
     /// only in one direction, so it takes a round trip to tell.
-    pub(crate) fn unreached_voters(&self) -> Vec<NodeId> {
+    pub fn unreached_voters(&self) -> Vec<NodeId> {
         let is_reached = |id| self.peers.contains(id) && self.clocks.has_answered_lately(id);
         let others = self.raft.membership().voters().filter(|id| *id != self.raft.id());
         others.filter(|id| !is_reached(*id)).collect()
@@ -169,7 +169,7 @@ impl Node {
 
     /// Whether this voter would take over within an election timeout, and cut nobody off. A distant one
     /// always lags.
-    pub(crate) fn could_transfer_to(&self, voter: NodeId) -> bool {
+    pub fn could_transfer_to(&self, voter: NodeId) -> bool {
         !self.raft.is_handing_over()
             && self.raft.has_caught_up(voter)
             && self.raft.reaches_same_voters(voter)
@@ -327,7 +327,7 @@ impl Node {
     }
 
     /// The process will exit soon, so this node leads only if no other can win.
-    pub(crate) fn avoid_leadership(&mut self) {
+    pub fn avoid_leadership(&mut self) {
         self.set_stopping(true);
     }
 
@@ -360,13 +360,13 @@ impl Node {
 
     /// This node's join state.
     pub fn standing(&self) -> Standing {
-        Standing::of(&self.raft)
+        bootstrap::join_state(&self.raft)
     }
 
     /// Like `standing`, but an empty node that is connected to a member of a cluster says that it knows
     /// one.
     pub fn standing_to_tell(&self) -> Standing {
-        Standing::to_tell(&self.raft, &self.peers)
+        bootstrap::join_state_to_tell(&self.raft, &self.peers)
     }
 
     /// The initial members that a bootstrap waits for: name and reason.
@@ -391,10 +391,10 @@ impl Node {
         self.empty_voters().map(|id| members[&id].name.as_str()).collect()
     }
 
-    pub(crate) fn empty_voters(&self) -> impl Iterator<Item = NodeId> {
+    pub fn empty_voters(&self) -> impl Iterator<Item = NodeId> {
         let came_back_empty = move |id: NodeId| {
             let namesake = self.peers.numbered(number(id));
-            namesake.is_some_and(|peer| peer.id != id && peer.standing.has_no_data())
+            namesake.is_some_and(|peer| peer.id != id && bootstrap::has_no_data(peer.standing))
         };
         self.raft.membership().voters().filter(move |id| came_back_empty(*id))
     }

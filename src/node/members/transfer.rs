@@ -7,12 +7,12 @@
 //! forth. So a leader waits a while before it begins a transfer, and as long again before it retries.
 
 use super::Cluster;
-use crate::kv::{Answer, FailureCode};
-use crate::node::answers::failure;
-use crate::node::peers::Peers;
-use crate::node::rebuild::lets_others_lead;
-use crate::node::{DiskSpace, Origin};
-use crate::raft::{NodeId, Raft, Term, number};
+use crate::answers::failure;
+use crate::peers::Peers;
+use crate::rebuild::lets_others_lead;
+use crate::{DiskSpace, Origin};
+use raftkv_kv::{Answer, FailureCode};
+use raftkv_raft::{NodeId, Raft, Term, number};
 
 /// How many of the longest election timeouts a leader waits before a transfer for lack of disk space.
 const ELECTIONS_BETWEEN: u64 = 5;

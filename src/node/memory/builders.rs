@@ -5,10 +5,10 @@
 //! trims or renames its result, so only the free memory bounds it.
 
 use super::ALLOWANCE_BYTES_MIN;
-use crate::kv::entry::op::{Op, Ops, Step};
-use crate::kv::redis::{result_bytes_max, share_of_allowance};
-use crate::kv::{Command, Stamp, Store};
-use crate::node::Node;
+use crate::Node;
+use raftkv_kv::entry::op::{Op, Ops, Step};
+use raftkv_kv::redis::{result_bytes_max, share_of_allowance};
+use raftkv_kv::{Command, Stamp, Store};
 
 /// The real sizes of the keys that a builder names. A large builder follows no pending write, so these
 /// are its sizes when it is applied.
@@ -42,11 +42,7 @@ fn keys_of(command: &[u8], store: &Store) -> Option<BuilderKeys> {
 impl Node {
     /// `usual_bytes` is the allowance that any other entry would get in place of this `command`.
     #[cold]
-    pub(in crate::node) fn allowance_for_builder(
-        &self,
-        usual_bytes: usize,
-        command: &[u8],
-    ) -> usize {
+    pub(crate) fn allowance_for_builder(&self, usual_bytes: usize, command: &[u8]) -> usize {
         let Some(memory) = &self.capacity.memory else { return usual_bytes };
         let (pending_bytes, store) = (self.writes.growth_bytes(), self.machine.store());
         let bytes = usual_bytes.saturating_sub((pending_bytes + memory.voters_extra_bytes) / 2);
@@ -67,8 +63,8 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use crate::node::Node;
-    use crate::node::testing::{MIB, finish, leader, measure, send, send_many};
+    use crate::Node;
+    use crate::testing::{MIB, finish, leader, measure, send, send_many};
 
     fn exists(node: &Node, key: &str) -> bool {
         node.machine().store().is_collection(key.as_bytes())

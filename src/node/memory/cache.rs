@@ -4,10 +4,10 @@
 //! may be lost: a key that matters is read again.
 
 use super::recency::{LfuSettings, Recency, key_hash};
-use crate::kv::redis::Db;
-use crate::kv::{ClusterSetting, Evictable, EvictionPolicy};
-use crate::node::{Node, store_share};
-use crate::raft::Index;
+use crate::{Node, store_share};
+use raftkv_kv::redis::Db;
+use raftkv_kv::{ClusterSetting, Evictable, EvictionPolicy};
+use raftkv_raft::Index;
 use std::time::Duration;
 
 /// A report waits for the next tick, unless it has so many reads, or so many entries were applied since
@@ -18,7 +18,7 @@ const REPORT_ENTRIES: Index = 16;
 const REPORT_READS_MAX: usize = 32 * 1024;
 
 #[derive(Debug, Default)]
-pub(in crate::node) struct Cache {
+pub(crate) struct Cache {
     pub rules: Evictable,
     policy_of_flag: EvictionPolicy,
     /// `None` while eviction is off.
@@ -30,13 +30,13 @@ pub(in crate::node) struct Cache {
 
 impl Node {
     /// Sets which keys this node evicts while it leads.
-    pub(crate) fn allow_eviction(&mut self, rules: Evictable, policy: EvictionPolicy) {
+    pub fn allow_eviction(&mut self, rules: Evictable, policy: EvictionPolicy) {
         self.cache.rules = rules;
         self.cache.policy_of_flag = policy;
         self.switch_eviction();
     }
 
-    pub(crate) fn limit_cache_to_disk(&mut self, bytes: Option<usize>) {
+    pub fn limit_cache_to_disk(&mut self, bytes: Option<usize>) {
         self.capacity.disk_cache_bytes = bytes;
     }
 
@@ -52,41 +52,41 @@ impl Node {
     }
 
     #[inline]
-    pub(crate) fn is_eviction_on(&self) -> bool {
+    pub fn is_eviction_on(&self) -> bool {
         self.cache.recency.is_some()
     }
 
-    pub(crate) fn eviction_policy(&self) -> EvictionPolicy {
+    pub fn eviction_policy(&self) -> EvictionPolicy {
         let configured = self.configured(ClusterSetting::Policy);
         configured.map_or(self.cache.policy_of_flag, |it| EvictionPolicy::ALL[it as usize].0)
     }
 
-    pub(crate) fn set_lfu_settings(&mut self, settings: LfuSettings) {
+    pub fn set_lfu_settings(&mut self, settings: LfuSettings) {
         if let Some(recency) = &mut self.cache.recency {
             recency.lfu = settings;
         }
     }
 
-    pub(crate) fn evictable(&self) -> &Evictable {
+    pub fn evictable(&self) -> &Evictable {
         &self.cache.rules
     }
 
-    pub(crate) fn policy_of_flag(&self) -> EvictionPolicy {
+    pub fn policy_of_flag(&self) -> EvictionPolicy {
         self.cache.policy_of_flag
     }
 
     /// The value from `CONFIG SET`.
-    pub(crate) fn configured(&self, setting: ClusterSetting) -> Option<u64> {
+    pub fn configured(&self, setting: ClusterSetting) -> Option<u64> {
         self.machine.settings().get(setting)
     }
 
     /// `--store-bytes-max`, until `CONFIG SET maxmemory` changes it.
-    pub(crate) fn maxmemory(&self) -> Option<usize> {
+    pub fn maxmemory(&self) -> Option<usize> {
         self.capacity.own_store_bytes_max()
     }
 
     /// The configured values may have changed. The parameters are this node's flags.
-    pub(crate) fn follow_cache_settings(
+    pub fn follow_cache_settings(
         &mut self,
         store_bytes_max: Option<usize>,
         memory_limit: Option<usize>,
@@ -100,12 +100,12 @@ impl Node {
     }
 
     /// A read is more recent than the writes that it has seen.
-    pub(in crate::node) fn recency_time(&self) -> Index {
+    pub(crate) fn recency_time(&self) -> Index {
         self.machine.applied_revision() + 1
     }
 
     /// A client of this node, or a script, uses this key.
-    pub(crate) fn touch(&mut self, db: Db, key: &[u8]) {
+    pub fn touch(&mut self, db: Db, key: &[u8]) {
         let now = self.recency_time();
         let cache = &mut self.cache;
         let Some(recency) = &mut cache.recency else { return };
@@ -118,25 +118,25 @@ impl Node {
     }
 
     /// As in Redis, a write raises the frequency of a key, unless it makes the key.
-    pub(crate) fn count_write(&mut self, db: Db, key: &[u8]) {
+    pub fn count_write(&mut self, db: Db, key: &[u8]) {
         if self.cache.recency.as_ref().is_some_and(|it| it.counts_reads) && self.has_key(db, key) {
             self.touch(db, key);
         }
     }
 
     /// As far as this node has applied the log, which is enough for statistics.
-    pub(crate) fn has_key(&self, db: Db, key: &[u8]) -> bool {
+    pub fn has_key(&self, db: Db, key: &[u8]) -> bool {
         let store = self.machine.store().database(db);
         store.is_some_and(|store| store.string(key).is_some() || store.is_collection(key))
     }
 
     /// `None`: the policy counts none.
-    pub(crate) fn frequency(&self, db: Db, key: &[u8]) -> Option<u8> {
+    pub fn frequency(&self, db: Db, key: &[u8]) -> Option<u8> {
         let recency = self.cache.recency.as_ref().filter(|it| it.counts_reads)?;
         Some(recency.frequency(key_hash(db, key)))
     }
 
-    pub(crate) fn note_reported_reads(&mut self, hashes: &[u64]) {
+    pub fn note_reported_reads(&mut self, hashes: &[u64]) {
         let now = self.recency_time();
         let Some(recency) = &mut self.cache.recency else { return };
         for hash in hashes {
@@ -144,7 +144,7 @@ impl Node {
         }
     }
 
-    pub(in crate::node) fn tick_cache(&mut self) {
+    pub(crate) fn tick_cache(&mut self) {
         let cache = &mut self.cache;
         if let Some(recency) = &mut cache.recency {
             recency.fit(self.machine.store().total_keys());
@@ -159,7 +159,7 @@ impl Node {
 
     /// The hashes of the keys that this node's clients have read, once their report is due.
     #[inline]
-    pub(crate) fn take_cache_report(&mut self) -> Option<Vec<u64>> {
+    pub fn take_cache_report(&mut self) -> Option<Vec<u64>> {
         if !std::mem::take(&mut self.cache.is_report_due) {
             return None;
         }

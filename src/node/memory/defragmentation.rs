@@ -7,7 +7,7 @@
 //! many times their own bytes. So they make few gaps meanwhile, and what such a pass leaves is overhead
 //! that no pass removes, like the rounding to size classes.
 
-use crate::kv::{Machine, STRIPES};
+use raftkv_kv::{Machine, STRIPES};
 
 /// A pass begins when the overhead has risen by this part of the resident memory.
 const RISE_PART: usize = 16;
@@ -21,7 +21,7 @@ const BYTES_PER_WORK: usize = 64;
 const BYTES_PER_TURN_MAX: usize = 8 * 1024 * 1024;
 
 #[derive(Debug, Clone, Copy, Default)]
-pub(in crate::node) struct Defragmentation {
+pub(crate) struct Defragmentation {
     /// The lowest overhead since the last pass has begun.
     floor_bytes: usize,
     /// The size of the data when it began.
@@ -35,7 +35,7 @@ pub(in crate::node) struct Defragmentation {
 }
 
 /// The memory of the process in one turn.
-pub(in crate::node) struct HeapUsage {
+pub(crate) struct HeapUsage {
     pub resident_bytes: usize,
     pub data_bytes: usize,
     pub overhead_bytes: usize,

@@ -9,10 +9,10 @@
 
 use super::growth::lower;
 use super::recency::{Recency, key_hash};
-use crate::kv::redis::Db;
-use crate::kv::{Candidate, Candidates, Eviction, EvictionPolicy, Key};
-use crate::node::Node;
-use crate::raft::{Index, Payload, Term};
+use crate::Node;
+use raftkv_kv::redis::Db;
+use raftkv_kv::{Candidate, Candidates, Eviction, EvictionPolicy, Key};
+use raftkv_raft::{Index, Payload, Term};
 use std::collections::{BTreeSet, VecDeque};
 
 /// The leader evicts this part of the store more than it has to, so that not every write needs an entry.
@@ -29,7 +29,7 @@ const SAMPLED_BYTES_PER_TURN: usize = 2 * 1024 * 1024;
 const ENTRY_BYTES: usize = 16 * 1024;
 
 #[derive(Debug, Default)]
-pub(in crate::node) struct Evictions {
+pub(crate) struct Evictions {
     /// Keys that this process has seen evicted.
     pub count: u64,
     /// The entries that this leader has proposed in `term`, and not applied.
@@ -117,13 +117,13 @@ fn choose(
 
 impl Node {
     /// How many keys this process has seen evicted.
-    pub(crate) fn evicted_keys(&self) -> u64 {
+    pub fn evicted_keys(&self) -> u64 {
         self.evictions.count
     }
 
     /// Call this before the turn is written, and not while an entry is partly applied.
     #[inline]
-    pub(in crate::node) fn evict_cache(&mut self) {
+    pub(crate) fn evict_cache(&mut self) {
         self.capacity.evicts_for_indexes = self.machine.uses_indexes()
             && self.is_eviction_on()
             && self.cache.rules.candidates(self.machine.store(), self.eviction_policy()).count > 0;
@@ -134,7 +134,7 @@ impl Node {
     }
 
     /// Whether an eviction of this leader is not applied yet.
-    pub(in crate::node) fn is_evicting(&self) -> bool {
+    pub(crate) fn is_evicting(&self) -> bool {
         let newest =
             self.evictions.proposed.back().filter(|_| self.evictions.term == self.raft.term());
         newest.is_some_and(|(index, _)| *index > self.machine.applied())
@@ -211,7 +211,7 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{EntryMoment, Evictable, Store, WriteOp};
+    use raftkv_kv::{EntryMoment, Evictable, Store, WriteOp};
     use std::collections::BTreeMap;
 
     #[test]

@@ -3,8 +3,8 @@
 //! the removal of expired keys go on. Writes are accepted again as soon as there is space.
 
 use super::Memory;
-use crate::kv::{Command, Failure, FailureCode, LeaseChange, Machine, STORE_IS_FULL, Seen, Store};
-use crate::node::answers::failure;
+use crate::answers::failure;
+use raftkv_kv::{Command, Failure, FailureCode, LeaseChange, Machine, STORE_IS_FULL, Seen, Store};
 
 /// Eviction keeps this part of the configured limit free, for the writes that come until it takes
 /// effect.
@@ -68,7 +68,7 @@ impl NoGrowth {
 
 /// How much more this node can store.
 #[derive(Debug, Default)]
-pub(in crate::node) struct Capacity {
+pub(crate) struct Capacity {
     is_disk_low: bool,
     store_bytes_max: Option<usize>,
     /// The size from which eviction keeps the log and the snapshots within the disk.
@@ -244,7 +244,7 @@ pub(super) fn lower(one: Option<usize>, other: Option<usize>) -> Option<usize> {
 
 /// Whether a command can make the state larger. Opening a session does not count: the table of sessions
 /// has a limit of its own, and a delete may need a session.
-pub(in crate::node) fn grows(command: &Command<'_>) -> bool {
+pub(crate) fn grows(command: &Command<'_>) -> bool {
     match command {
         Command::Write { op, .. } => op.grows(),
         // An operator may have to lock somebody out, and there are few users.

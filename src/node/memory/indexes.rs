@@ -18,15 +18,15 @@
 //! | 31/32 | an index that grows gives way |
 
 use super::{ALLOWANCE_BYTES_MIN, Memory, PROGRAM_BYTES, growth_mark};
-use crate::kv::{Command, Failure, FailureCode, Load, STORE_IS_FULL, Seen};
-use crate::node::answers::failure;
-use crate::node::checks::Checked;
-use crate::node::{NoGrowth, Node};
-use crate::raft::Index;
+use crate::answers::failure;
+use crate::checks::Checked;
+use crate::{NoGrowth, Node};
+use raftkv_kv::{Command, Failure, FailureCode, Load, STORE_IS_FULL, Seen};
+use raftkv_raft::Index;
 use std::collections::VecDeque;
 
 #[derive(Debug, Default)]
-pub(in crate::node) struct IndexDebt {
+pub(crate) struct IndexDebt {
     /// The entries that are not indexed yet, with their costs.
     entries: VecDeque<(Index, usize)>,
     bytes: usize,
@@ -88,12 +88,12 @@ impl Node {
     }
 
     /// The memory that builds may still take.
-    pub(in crate::node) fn index_room_bytes(&self) -> usize {
+    pub(crate) fn index_room_bytes(&self) -> usize {
         self.room_up_to(29)
     }
 
     /// The same for stale keys. They come before connections, which give memory back from 30/32 on.
-    pub(in crate::node) fn update_room_bytes(&self) -> usize {
+    pub(crate) fn update_room_bytes(&self) -> usize {
         self.room_up_to(31)
     }
 
@@ -112,7 +112,7 @@ impl Node {
 
     /// Whether the leader cannot tell what the indexes will take.
     #[inline]
-    pub(in crate::node) fn awaits_index_sizes(&self) -> bool {
+    pub(crate) fn awaits_index_sizes(&self) -> bool {
         self.writes.index_debt.unknown_upto.is_some()
             || (self.machine.uses_indexes()
                 && self.raft.is_leader()
@@ -120,7 +120,7 @@ impl Node {
     }
 
     /// Whether only an extrapolated forecast leaves this leader no room. That must refuse no write.
-    pub(in crate::node) fn awaits_survey(&self) -> bool {
+    pub(crate) fn awaits_survey(&self) -> bool {
         let (store, capacity) = (self.machine.store(), &self.capacity);
         let reserved_bytes = capacity.reserved_bytes(store);
         let lacks_memory =
@@ -134,14 +134,14 @@ impl Node {
 
     /// A script that has run cannot wait any more. So it waits before, unless much room is left.
     #[inline]
-    pub(in crate::node) fn has_much_index_debt(&self) -> bool {
+    pub(crate) fn has_much_index_debt(&self) -> bool {
         let bytes = self.writes.index_debt.bytes();
         bytes > 0 && bytes > self.index_debt_bytes_max() / 2
     }
 
     /// The most that a write costs the indexes. `entry` is the same command.
     #[inline]
-    pub(in crate::node) fn index_cost_of(&self, command: &Command<'_>, entry: &[u8]) -> usize {
+    pub(crate) fn index_cost_of(&self, command: &Command<'_>, entry: &[u8]) -> usize {
         self.index_cost_after(self.writes.data_growth_bytes(), command, entry)
     }
 
@@ -157,7 +157,7 @@ impl Node {
 
     /// Returns the cost of a write, unless the indexes cannot afford it.
     #[inline]
-    pub(in crate::node) fn check_index_cost_of(
+    pub(crate) fn check_index_cost_of(
         &self,
         command: &Command<'_>,
         entry: &[u8],
@@ -181,10 +181,7 @@ impl Node {
     }
 
     /// The same for a step of a restore, an import or an undo.
-    pub(in crate::node) fn check_index_cost_of_load(
-        &self,
-        load: &Load<'_>,
-    ) -> Result<usize, Failure> {
+    pub(crate) fn check_index_cost_of_load(&self, load: &Load<'_>) -> Result<usize, Failure> {
         let bytes = self.machine.index_cost_of_load(load, self.writes.data_growth_bytes());
         self.check_index_cost(bytes).map(|()| bytes)
     }
@@ -209,8 +206,8 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use crate::node::Node;
-    use crate::node::testing::*;
+    use crate::Node;
+    use crate::testing::*;
 
     /// Like `finish`, at a node that takes 80 MiB besides its store. Returns its most MiB.
     fn finish_measured(node: &mut Node) -> usize {

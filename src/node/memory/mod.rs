@@ -24,13 +24,13 @@ use super::Node;
 use super::answers::failure;
 use super::checks::Checked;
 use super::memory::defragmentation::{Defragmentation, HeapUsage};
-use crate::kv::entry::op::Op;
-use crate::kv::redis::Bounds;
-use crate::kv::{
+use raftkv_kv::entry::op::Op;
+use raftkv_kv::redis::Bounds;
+use raftkv_kv::{
     Command, Expiry, Failure, FailureCode, ITEM_BYTES, ReadOp, STORE_IS_FULL, ScriptGrowth, Stamp,
     Stay, Store,
 };
-use crate::raft::{Index, QUEUED_BYTES_MAX};
+use raftkv_raft::{Index, QUEUED_BYTES_MAX};
 use std::cell::Cell;
 
 /// What a command may build or reply however little is free. The last sixteenth has space for that.
@@ -54,7 +54,7 @@ pub(super) const STORE_BYTES_MAX: usize = (1_usize << 30).saturating_mul(128);
 
 /// What the caller has measured, and what the other voters have reported.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct MemoryUsage {
+pub struct MemoryUsage {
     pub limit_bytes: usize,
     pub resident_bytes: usize,
     /// The part of that which is the kernel's, and not the process's.
@@ -192,13 +192,13 @@ fn refillable_bytes(largest_store_bytes: usize, beyond: usize, limit_bytes: usiz
 }
 
 /// The default of `--store-bytes-max` at this memory limit.
-pub(crate) fn store_share(limit_bytes: usize) -> usize {
+pub fn store_share(limit_bytes: usize) -> usize {
     growth_mark(limit_bytes).saturating_sub(PROGRAM_BYTES).min(STORE_BYTES_MAX)
 }
 
 /// Fails once the data that a node has loaded leave it too little to run. All of them have about
 /// `whole_bytes`.
-pub(crate) fn check_data_fit(
+pub fn check_data_fit(
     loaded_bytes: usize,
     whole_bytes: usize,
     limit_bytes: usize,
@@ -227,7 +227,7 @@ impl growth::Capacity {
 }
 
 impl Node {
-    pub(crate) fn set_memory(&mut self, usage: MemoryUsage) {
+    pub fn set_memory(&mut self, usage: MemoryUsage) {
         let MemoryUsage { limit_bytes, resident_bytes, .. } = usage;
         let voters_pressure_bytes =
             if self.raft.is_leader() { usage.voters_pressure_bytes } else { 0 };
@@ -279,7 +279,7 @@ impl Node {
     }
 
     /// Whether much memory has become free since the last measurement, at a node that is short of it.
-    pub(crate) fn has_freed_memory(&self) -> bool {
+    pub fn has_freed_memory(&self) -> bool {
         let had_passing = |it: &Memory| {
             it.is_short && it.resident_bytes.get() > it.settled_bytes + it.limit_bytes / 64
         };
@@ -291,7 +291,7 @@ impl Node {
     /// How far this node is beyond the mark at which the store must not grow, without the
     /// `borrowed_bytes` that its connections can give back. The leader obeys that. A node that replays
     /// its log reports nothing, because it has old data, and neither does one with a small store.
-    pub(crate) fn memory_pressure_bytes(&self, borrowed_bytes: usize) -> usize {
+    pub fn memory_pressure_bytes(&self, borrowed_bytes: usize) -> usize {
         let Some(memory) = &self.capacity.memory else { return 0 };
         let is_filled = self.machine.store().stored_bytes() > memory.limit_bytes / 4;
         if !(is_filled || memory.sends_removed) || !self.has_caught_up_once() {
@@ -301,7 +301,7 @@ impl Node {
     }
 
     /// Once per turn, after [`Node::set_memory`]. Connections hold `held_bytes`.
-    pub(crate) fn defragment(&mut self, held_bytes: usize) {
+    pub fn defragment(&mut self, held_bytes: usize) {
         // What such an entry takes are no gaps. A pass would only take memory beside it.
         let (is_awaited, is_in_vain) = (self.awaits_defragmentation(), self.is_applying_aside());
         let Some(memory) = &mut self.capacity.memory else { return };
@@ -326,7 +326,7 @@ impl Node {
 
     /// The log may hold more data than this node has memory for, if its limit was lowered. Indexes do
     /// not count, because they give way.
-    pub(crate) fn check_data_fit(&self) -> Result<(), String> {
+    pub fn check_data_fit(&self) -> Result<(), String> {
         let Some(memory) = self.capacity.memory.as_ref().filter(|it| it.free_bytes() == 0) else {
             return Ok(());
         };
@@ -334,7 +334,7 @@ impl Node {
         check_data_fit(bytes, bytes, memory.limit_bytes)
     }
 
-    pub(crate) fn is_defragmenting(&self) -> bool {
+    pub fn is_defragmenting(&self) -> bool {
         self.capacity.memory.as_ref().is_some_and(|memory| memory.defragmentation.is_running())
     }
 
@@ -352,7 +352,7 @@ impl Node {
 
     /// The memory that large work may still take. Without a measurement, nothing limits it.
     #[inline]
-    pub(crate) fn free_memory_bytes(&self) -> usize {
+    pub fn free_memory_bytes(&self) -> usize {
         self.capacity.memory.as_ref().map_or(usize::MAX, Memory::free_bytes)
     }
 
@@ -364,13 +364,13 @@ impl Node {
 
     /// Whether an entry that is half applied is about to pass the limit. Unlike clients, it cannot be
     /// refused any more.
-    pub(crate) fn is_entry_out_of_memory(&self) -> bool {
+    pub fn is_entry_out_of_memory(&self) -> bool {
         self.machine.is_applying() && self.is_at_last_reserve()
     }
 
     /// What is left up to the limit itself.
     #[inline]
-    pub(crate) fn unused_memory_bytes(&self) -> usize {
+    pub fn unused_memory_bytes(&self) -> usize {
         let unused = |it: &Memory| it.limit_bytes.saturating_sub(it.resident_bytes.get());
         self.capacity.memory.as_ref().map_or(usize::MAX, unused)
     }
@@ -399,14 +399,14 @@ impl Node {
     }
 
     /// What connections have to give back, so that something is free again.
-    pub(crate) fn overdrawn_memory_bytes(&self) -> usize {
+    pub fn overdrawn_memory_bytes(&self) -> usize {
         let beyond = |it: &Memory| it.resident_bytes.get().saturating_sub(it.limit_bytes / 16 * 15);
         self.capacity.memory.as_ref().map_or(0, beyond)
     }
 
     /// What a script may take while it runs: all that is free. It gives that back within its turn, so it
     /// may pass the mark at which connections are closed. So scripts drain a store when nothing is free.
-    pub(crate) fn script_memory_bytes(&self) -> Option<usize> {
+    pub fn script_memory_bytes(&self) -> Option<usize> {
         let memory = self.capacity.memory.as_ref()?;
         let free =
             (memory.lowest_limit_bytes / 32 * 31).saturating_sub(memory.resident_bytes.get());
@@ -414,23 +414,23 @@ impl Node {
     }
 
     /// The resident memory of the process at the last measurement.
-    pub(crate) fn process_bytes(&self) -> usize {
+    pub fn process_bytes(&self) -> usize {
         self.capacity.memory.as_ref().map_or(0, |memory| memory.process_bytes)
     }
 
-    pub(crate) fn is_short_of_memory(&self) -> bool {
+    pub fn is_short_of_memory(&self) -> bool {
         self.capacity.memory.as_ref().is_some_and(|memory| memory.is_short)
     }
 
     /// Whether the old values that the running snapshot keeps could exhaust the memory.
     #[inline]
-    pub(crate) fn hurries_snapshot(&self) -> bool {
+    pub fn hurries_snapshot(&self) -> bool {
         self.is_short_of_memory() && self.machine.is_taking_snapshot()
     }
 
     /// What the next entry of this leader may build, and what it may reply.
     #[inline]
-    pub(crate) fn allowance_bytes(&self) -> Option<usize> {
+    pub fn allowance_bytes(&self) -> Option<usize> {
         let memory = self.capacity.memory.as_ref()?;
         Some(
             (memory.free_bytes_of_all() / 2).clamp(ALLOWANCE_BYTES_MIN, Stamp::ALLOWANCE_BYTES_MAX),
@@ -448,7 +448,7 @@ impl Node {
     }
 
     /// The bounds within which every node will apply a write of the script that runs now.
-    pub(crate) fn bounds_of_script_write(&self) -> Bounds {
+    pub fn bounds_of_script_write(&self) -> Bounds {
         Bounds::allowance(Stamp::MEASURED_BYTES)
     }
 
@@ -556,7 +556,7 @@ impl Node {
 
     /// Refuses a script that has run unless every node has the memory for its entry. That has the steps,
     /// which add `built_bytes` to the store, and the reply.
-    pub(crate) fn check_memory_for_effects(
+    pub fn check_memory_for_effects(
         &self,
         steps_bytes: usize,
         reply_bytes: usize,
@@ -578,7 +578,7 @@ impl Node {
     /// Refuses a script that has run, and whose `growth` would leave too little memory to drain. As in
     /// Redis, the limit of the store does not stop a script that has begun to write. A worker reserves
     /// a job before it removes it, so a move needs only the memory: a refusal would stop its queue.
-    pub(crate) fn check_script_growth(&self, growth: ScriptGrowth) -> Result<(), Failure> {
+    pub fn check_script_growth(&self, growth: ScriptGrowth) -> Result<(), Failure> {
         let Some(memory) = &self.capacity.memory else { return Ok(()) };
         let pending_bytes = self.writes.growth_bytes();
         if self.is_store_full() {
@@ -635,7 +635,7 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use crate::node::testing::*;
+    use crate::testing::*;
 
     #[test]
     fn a_write_that_turns_a_packed_set_into_a_tree_counts_as_that_tree() {
@@ -733,9 +733,9 @@ mod tests {
     fn a_script_grows_a_full_store_up_to_one_ceiling_and_moves_jobs_until_no_memory_is_left() {
         let mut node = leader();
         node.limit_store(Some(1));
-        let is_taken = |node: &mut crate::node::Node, resident_mib, freed_bytes| {
+        let is_taken = |node: &mut crate::Node, resident_mib, freed_bytes| {
             measure(node, resident_mib);
-            let mut growth = crate::kv::ScriptGrowth::default();
+            let mut growth = raftkv_kv::ScriptGrowth::default();
             growth.add_key(0, 900);
             growth.add_key(freed_bytes, 0);
             node.check_script_growth(growth).is_ok()

@@ -11,8 +11,8 @@
 //! with the lowest frequency and the oldest read. The table has about one slot for each key, which is
 //! 5 to 11 bytes.
 
-use crate::kv::redis::Db;
-use crate::raft::Index;
+use raftkv_kv::redis::Db;
+use raftkv_raft::Index;
 use std::cmp::Reverse;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -23,7 +23,7 @@ const RECENT_KEYS_MIN: usize = 4 * 1024;
 
 /// Redis's `lfu-log-factor` and `lfu-decay-time`.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct LfuSettings {
+pub struct LfuSettings {
     /// Each step of a frequency takes so many more reads than the last.
     pub log_factor: u64,
     /// The frequency of each key falls by one in this time. 0: never.
@@ -45,7 +45,7 @@ struct Bucket {
 }
 
 #[derive(Debug)]
-pub(in crate::node) struct Recency {
+pub(crate) struct Recency {
     /// Their number is a power of two.
     buckets: Vec<Bucket>,
     pub counts_reads: bool,
@@ -55,7 +55,7 @@ pub(in crate::node) struct Recency {
 }
 
 /// Part of the peer protocol: nodes report their reads by this hash.
-pub(in crate::node) fn key_hash(db: Db, key: &[u8]) -> u64 {
+pub(crate) fn key_hash(db: Db, key: &[u8]) -> u64 {
     xxh3_64_with_seed(key, db.into())
 }
 

@@ -4,14 +4,14 @@
 //! While memory is short, entries must not overtake them. Otherwise a node that catches up would fill
 //! its store again beside the keys that it has just deleted, or that a client is still being sent.
 
-use crate::kv::{Command, EntryKind, Envelope};
-use crate::node::Node;
-use crate::node::snapshot::entry_at;
-use crate::raft::Waits;
+use crate::Node;
+use crate::snapshot::entry_at;
+use raftkv_kv::{Command, EntryKind, Envelope};
+use raftkv_raft::Waits;
 
 /// Log bytes applied per turn, so that catching up does not delay heartbeats.
 const APPLY_BYTES_PER_TURN: usize = 4 * 1024 * 1024;
-/// Work ([`crate::kv::Needs`]) per turn, some milliseconds, as a few bytes of log may move megabytes.
+/// Work ([`raftkv_kv::Needs`]) per turn, some milliseconds, as a few bytes of log may move megabytes.
 /// The last entry may exceed the limit by its own cost.
 const APPLY_WORK_PER_TURN: u64 = 4_000_000;
 /// The same two limits while memory is reclaimed. The work matters for a collection that a snapshot
@@ -26,7 +26,7 @@ const UNUSED_BYTES_PER_WORK: usize = 64;
 impl Node {
     /// The bytes of log and the work after which this turn applies no further entry.
     #[inline]
-    pub(in crate::node) fn apply_limits(&self) -> (usize, u64) {
+    pub(crate) fn apply_limits(&self) -> (usize, u64) {
         let is_reclaiming = self.is_short_of_memory() && self.is_reclaiming_memory();
         // One entry can copy much of a collection, which a snapshot releases only at its end.
         if (is_reclaiming && self.is_memory_critical())
@@ -52,7 +52,7 @@ impl Node {
     /// Whether the next entry waits until a client has read what it has removed. The leader refuses
     /// growth meanwhile, so that concerns only entries that were in flight.
     #[inline]
-    pub(in crate::node) fn awaits_reader(&self) -> bool {
+    pub(crate) fn awaits_reader(&self) -> bool {
         self.is_used_up_by_reader() && (self.is_at_last_reserve() || self.may_next_entry_grow())
     }
 
@@ -67,13 +67,13 @@ impl Node {
     }
 
     /// Both kinds of work end by themselves, without any further entry.
-    pub(in crate::node) fn is_reclaiming_memory(&self) -> bool {
+    pub(crate) fn is_reclaiming_memory(&self) -> bool {
         self.machine.is_taking_snapshot() || self.machine.store().is_freeing()
     }
 
     /// The work for which this turn has memory, be it of many entries or of one.
     #[inline]
-    pub(in crate::node) fn affordable_work(&self) -> u64 {
+    pub(crate) fn affordable_work(&self) -> u64 {
         if self.hurries_defragmentation() && self.machine.is_adding_elements() {
             return THROTTLED_WORK_PER_TURN;
         }
@@ -83,7 +83,7 @@ impl Node {
     /// The part of `wanted` that this turn may defer. Only turns that sync work on a snapshot, so a
     /// leader defers nothing while its snapshot is urgent.
     #[inline]
-    pub(crate) fn may_wait(&self, wanted: Waits) -> Waits {
+    pub fn may_wait(&self, wanted: Waits) -> Waits {
         if self.hurries_snapshot() { Waits::default() } else { self.raft.may_wait(wanted) }
     }
 }
@@ -91,8 +91,8 @@ impl Node {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::testing::*;
-    use crate::raft::Index;
+    use crate::testing::*;
+    use raftkv_raft::Index;
 
     fn send_long_writes(node: &mut Node) {
         send_many(node, 20, |number| format!("rpush l{number} {}", "x".repeat(20_000)));

@@ -3,21 +3,18 @@
 //!
 //! A search that has gone to the leader is withdrawn there.
 
-use crate::kv::{Answer, FailureCode};
-use crate::node::answers::failure;
-use crate::node::reads::CLIENT_HAS_LEFT;
-use crate::node::{Node, Origin, Ticket};
+use crate::answers::failure;
+use crate::reads::CLIENT_HAS_LEFT;
+use crate::{Node, Origin, Ticket};
+use raftkv_kv::{Answer, FailureCode};
 
 impl Node {
-    pub(in crate::node) fn fail_abandoned(&mut self, origin: Origin) {
+    pub(crate) fn fail_abandoned(&mut self, origin: Origin) {
         let what = "the client has left while its request waited; nothing was done";
         self.answer(origin, Answer::Failed(failure(FailureCode::NoLeader, what.to_owned())));
     }
 
-    pub(in crate::node) fn withdraw_abandoned_searches(
-        &mut self,
-        has_left: &dyn Fn(Ticket) -> bool,
-    ) {
+    pub(crate) fn withdraw_abandoned_searches(&mut self, has_left: &dyn Fn(Ticket) -> bool) {
         for id in std::mem::take(&mut self.reads.indexes.forwarded) {
             match self.pipelines.in_flight(id).map(|(slot, _)| slot.origin) {
                 Some(Origin::Client { ticket, .. }) if has_left(ticket) => {
@@ -31,26 +28,26 @@ impl Node {
 
     /// Nobody waits for the answer with this ticket. The caller calls [`Node::release_ticket`] when that
     /// answer comes.
-    pub(crate) fn abandon(&mut self, ticket: Ticket) {
+    pub fn abandon(&mut self, ticket: Ticket) {
         self.abandoned.insert(ticket);
     }
 
     /// Whether any ticket waits for [`Node::release_ticket`].
     #[inline]
-    pub(crate) fn has_abandoned(&self) -> bool {
+    pub fn has_abandoned(&self) -> bool {
         !self.abandoned.is_empty()
     }
 
     /// The ticket may be used for another request.
     #[inline]
-    pub(crate) fn release_ticket(&mut self, ticket: Ticket) {
+    pub fn release_ticket(&mut self, ticket: Ticket) {
         if !self.abandoned.is_empty() {
             self.abandoned.remove(&ticket);
         }
     }
 
     #[inline]
-    pub(in crate::node) fn has_client_left(&self, origin: Origin) -> bool {
+    pub(crate) fn has_client_left(&self, origin: Origin) -> bool {
         !self.abandoned.is_empty()
             && matches!(origin, Origin::Client { ticket, .. } if self.abandoned.contains(&ticket))
     }

@@ -2,16 +2,16 @@
 
 use super::queue::{Attempt, State, Trace};
 use super::{Leadership, not_read};
-use crate::kv::{Answer, Command, EntryKind, Failure, FailureCode, QueuesChange, Request};
-use crate::node::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
-use crate::node::long_outcomes::LEFT_OUT;
-use crate::node::{Forward, ForwardBody, Node, NodeMessage, Submission, Submitted, TermTag};
-use crate::raft::{Index, NodeId};
+use crate::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
+use crate::long_outcomes::LEFT_OUT;
+use crate::{Forward, ForwardBody, Node, NodeMessage, Submission, Submitted, TermTag};
+use raftkv_kv::{Answer, Command, EntryKind, Failure, FailureCode, QueuesChange, Request};
+use raftkv_raft::{Index, NodeId};
 use std::collections::BTreeMap;
 
 /// Answers to forwarded writes that this node's own entries have to complete.
 #[derive(Debug, Default)]
-pub(in crate::node) struct ForwardedAnswers {
+pub(crate) struct ForwardedAnswers {
     /// Those of the leader, by the index that this node has to apply first, and the id of the request.
     early: BTreeMap<(Index, u64), Answer>,
     /// See [`Node::answer_when_applied`].
@@ -22,8 +22,8 @@ pub(in crate::node) struct ForwardedAnswers {
 
 /// The entry of a forwarded request that this node has applied before it could answer the request.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct AppliedFirst {
-    /// As in [`crate::node::Routing::Forward`].
+pub struct AppliedFirst {
+    /// As in [`crate::Routing::Forward`].
     pub client: u64,
     pub index: Index,
 }
@@ -79,7 +79,7 @@ impl Node {
 
     /// A leader has answered. If it has stepped down, it has done nothing, and the request goes to the
     /// next leader.
-    pub(in crate::node) fn forward_answered(&mut self, from: NodeId, id: u64, answer: Answer) {
+    pub(crate) fn forward_answered(&mut self, from: NodeId, id: u64, answer: Answer) {
         let Some((slot, attempt)) =
             self.pipelines.in_flight(id).filter(|(_, it)| it.to.node == from)
         else {
@@ -137,17 +137,17 @@ impl Node {
 
     /// Whether every write is answered only once this node has applied it. Its clients that cache keys
     /// are then told of the change before the writer can tell them.
-    pub(crate) fn answer_when_applied(&mut self, is_wanted: bool) {
+    pub fn answer_when_applied(&mut self, is_wanted: bool) {
         self.forwarded_answers.all_await_apply = is_wanted;
     }
 
     /// Scripts and registered pops wait for the leader's answer, which may come turns after their entry.
     /// Returns those since the last call, so that their events can be attributed to their clients.
-    pub(crate) fn take_applied_first(&mut self) -> Vec<AppliedFirst> {
+    pub fn take_applied_first(&mut self) -> Vec<AppliedFirst> {
         std::mem::take(&mut self.forwarded_answers.applied_first)
     }
 
-    pub(in crate::node) fn release_early_answers(&mut self) {
+    pub(crate) fn release_early_answers(&mut self) {
         while let Some(first) = self.forwarded_answers.early.first_entry()
             && first.key().0 <= self.machine.applied()
         {

@@ -35,9 +35,9 @@ pub(super) use table::Pipelines;
 use super::answers::failure;
 use super::checks::Accepted;
 use super::{BELOW_FLOOR, Node, Origin, Routing, Submission, Submitted};
-use crate::kv::{Answer, BackupRequest, Failure, FailureCode, Request};
-use crate::raft::number;
 use queue::{Slot, State};
+use raftkv_kv::{Answer, BackupRequest, Failure, FailureCode, Request};
+use raftkv_raft::number;
 use route::{ReadMode, Route};
 use table::{NextStep, REDIRECTED};
 

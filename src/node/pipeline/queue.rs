@@ -19,11 +19,11 @@
 //!   failover.
 
 use super::route::{Leadership, ReadMode, Route};
-use crate::kv::{Answer, Request};
-use crate::node::in_order::InOrder;
-use crate::node::{Origin, Submission, Ticket};
-use crate::raft::{Index, Term};
-use crate::util::sorting;
+use crate::in_order::InOrder;
+use crate::{Origin, Submission, Ticket};
+use raftkv_kv::{Answer, Request};
+use raftkv_raft::{Index, Term};
+use raftkv_util::sorting;
 use std::collections::VecDeque;
 
 #[derive(Debug)]
@@ -78,7 +78,7 @@ pub(super) struct Attempt {
 
 /// How a node learns the outcome of a request without the leader's answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::node) enum Trace {
+pub(crate) enum Trace {
     /// Not at all. A read needs no trace, because it can be repeated.
     None,
     Envelope,

@@ -8,7 +8,7 @@
 //!
 //! The answer counts only if this node is still in the term in which it asked. So it has not voted for
 //! another leader meanwhile. If the leader and this node are a majority, that is the whole proof, and
-//! the leader needs to ask nobody ([`Raft::read_index_for`](crate::raft::Raft::read_index_for)).
+//! the leader needs to ask nobody ([`Raft::read_index_for`](raftkv_raft::Raft::read_index_for)).
 //!
 //! With a read lease, the node asks only for the reads whose keys an unapplied entry may change, and
 //! for those of a client that the leader has shown a later index than the applied one.
@@ -32,15 +32,15 @@ use super::not_read;
 use super::queue::{Freshness, ReadProof, Slot, State};
 use super::route::{Leadership, ReadMode, Route};
 use super::table::Overdue;
-use crate::kv::{Answer, Failure, FailureCode, READ_KEYS_MAX, ReadOp, Request, UsedKey};
-use crate::node::answers::overloaded;
-use crate::node::expiry::{ASKED_NAMES_BYTES_MAX, LOG_TIME_KEY};
-use crate::node::reads::{ReadFloors, Wanted};
-use crate::node::snapshot::entry_at;
-use crate::node::submission::RequestIds;
-use crate::node::{DueKeys, ForwardBody, Node, NodeMessage, Origin, Submission, Submitted};
-use crate::raft::{Index, NodeId, READ_ROUNDS_MAX, ReadProgress};
-use crate::util::vec_map::VecMap;
+use crate::answers::overloaded;
+use crate::expiry::{ASKED_NAMES_BYTES_MAX, LOG_TIME_KEY};
+use crate::reads::{ReadFloors, Wanted};
+use crate::snapshot::entry_at;
+use crate::submission::RequestIds;
+use crate::{DueKeys, ForwardBody, Node, NodeMessage, Origin, Submission, Submitted};
+use raftkv_kv::{Answer, Failure, FailureCode, READ_KEYS_MAX, ReadOp, Request, UsedKey};
+use raftkv_raft::{Index, NodeId, READ_ROUNDS_MAX, ReadProgress};
+use raftkv_util::vec_map::VecMap;
 use std::collections::{BTreeSet, VecDeque};
 
 /// With fewer, a question for each costs the leader little.
@@ -48,7 +48,7 @@ const MANY_READS: usize = 8;
 
 /// A follower's questions for read indexes. The reads themselves are in their clients' queues.
 #[derive(Debug, Default)]
-pub(in crate::node) struct ReadIndexes {
+pub(crate) struct ReadIndexes {
     /// The id and the client of reads that need an index, oldest first. One stands for all that its
     /// client has sent in a row.
     stale: VecDeque<(u64, u64)>,
@@ -178,7 +178,7 @@ impl Node {
     }
 
     /// Asks the leader how far this node has to be. The caller has advanced the queues.
-    pub(in crate::node) fn ask_for_read_index(&mut self) {
+    pub(crate) fn ask_for_read_index(&mut self) {
         let Some(to) = self.leader_to_ask() else { return };
         let id = self.next_id();
         self.read_indexes.questions.insert(id, to);
@@ -288,7 +288,7 @@ impl Node {
     }
 
     /// A leader's rounds, or the questions of another node.
-    pub(crate) fn read_progress(&self) -> ReadProgress {
+    pub fn read_progress(&self) -> ReadProgress {
         let reads = &self.read_indexes;
         self.raft.read_progress().unwrap_or_else(|| ReadProgress {
             begun: reads.asked_end,
@@ -329,7 +329,7 @@ impl Node {
 /// The execution.
 impl Node {
     /// Entries were applied. Executes the reads for which that is enough.
-    pub(in crate::node) fn execute_local_reads(&mut self) {
+    pub(crate) fn execute_local_reads(&mut self) {
         let indexes = &mut self.read_indexes;
         while let Some(&(end, index)) = indexes.answered.front()
             && index <= self.machine.applied()
@@ -385,7 +385,7 @@ impl Node {
     /// The entry with this index is about to be applied. If it is a write of this node's client, the
     /// reads that came before it are executed first.
     #[inline]
-    pub(in crate::node) fn read_before_entry(&mut self, index: Index) {
+    pub(crate) fn read_before_entry(&mut self, index: Index) {
         if self.local_reads() == 0
             || self.pipelines.oldest_id().is_none()
             || self.machine.is_applying()

@@ -14,14 +14,14 @@
 
 use super::queue::{Attempt, Slot, State, Trace};
 use super::{Leadership, client_of, not_read};
-use crate::kv::{Answer, Envelope, Executed, Outcome};
-use crate::node::leader::fences::is_behind_fence;
-use crate::node::{ForwardBody, Node, NodeMessage, Submitted};
-use crate::raft::{Index, NodeId, Payload, Term, number};
+use crate::leader::fences::is_behind_fence;
+use crate::{ForwardBody, Node, NodeMessage, Submitted};
+use raftkv_kv::{Answer, Envelope, Executed, Outcome};
+use raftkv_raft::{Index, NodeId, Payload, Term, number};
 use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
-pub(in crate::node) struct Recovery {
+pub(crate) struct Recovery {
     /// The term of the last applied entry.
     applied_term: Term,
     /// The entries that decide requests of this node's time as the leader, with the ids of those.
@@ -29,7 +29,7 @@ pub(in crate::node) struct Recovery {
     /// No further fence is sent before this tick.
     next_fence_ticks: u64,
     /// The tickets of entries that were lost, and whose scripts this node has routed again.
-    pub repeated_scripts: Vec<crate::node::Ticket>,
+    pub repeated_scripts: Vec<crate::Ticket>,
 }
 
 impl Recovery {
@@ -47,7 +47,7 @@ impl Recovery {
 impl Node {
     /// This node has begun its client's request while it led `term`. The request returns to its queue
     /// under `id`, and the entry at `index` decides it. Without one, it is repeated in the next term.
-    pub(in crate::node) fn put_back_in_doubt(
+    pub(crate) fn put_back_in_doubt(
         &mut self,
         id: u64,
         request: Submitted,
@@ -71,13 +71,13 @@ impl Node {
 
     /// Whether a client of this node waits for the outcome of this entry.
     #[inline]
-    pub(in crate::node) fn awaits_entry(&self, index: Index, payload: &Payload) -> bool {
+    pub(crate) fn awaits_entry(&self, index: Index, payload: &Payload) -> bool {
         self.writes.contains(index)
             || (self.pipelines.has_in_flight()
                 && (self.recovery.awaits(index) || self.own_envelope(payload).is_some()))
     }
 
-    pub(in crate::node) fn own_envelope<'a>(&self, payload: &'a Payload) -> Option<Envelope<'a>> {
+    pub(crate) fn own_envelope<'a>(&self, payload: &'a Payload) -> Option<Envelope<'a>> {
         let Payload::Command(bytes) = payload else { return None };
         Envelope::of(bytes).filter(|envelope| envelope.node == self.raft.id())
     }
@@ -90,7 +90,7 @@ impl Node {
     }
 
     /// An entry was applied.
-    pub(in crate::node) fn trace_entry(
+    pub(crate) fn trace_entry(
         &mut self,
         index: Index,
         term: Term,
@@ -147,7 +147,7 @@ impl Node {
     /// An entry of this term was applied. The requests of earlier terms that are still in flight are not
     /// in the log.
     #[inline]
-    pub(in crate::node) fn trace_term(&mut self, term: Term) {
+    pub(crate) fn trace_term(&mut self, term: Term) {
         if std::mem::replace(&mut self.recovery.applied_term, term) != term {
             self.resolve_registrations_before(term);
             self.repeat_lost(&|slot, attempt| {
@@ -165,7 +165,7 @@ impl Node {
     }
 
     /// The connection to this peer is gone.
-    pub(in crate::node) fn doubt_forwards_to(&mut self, peer: NodeId) {
+    pub(crate) fn doubt_forwards_to(&mut self, peer: NodeId) {
         self.follow_leader();
         self.read_indexes.forget_questions_to(peer);
         for id in self.pipelines.ids(&|_, attempt| attempt.to.node == peer) {
@@ -179,7 +179,7 @@ impl Node {
     }
 
     /// Sends a fence if requests are in doubt although their leader still leads.
-    pub(in crate::node) fn send_fence(&mut self) {
+    pub(crate) fn send_fence(&mut self) {
         let Some(to) = self.present_leader() else { return };
         let is_covered = |_: &Slot, it: &Attempt| it.to == to && it.trace == Trace::Envelope;
         let has_write_in_doubt = || {
@@ -204,7 +204,7 @@ impl Node {
     }
 
     /// A snapshot has replaced entries that this node has not applied.
-    pub(in crate::node) fn lose_traces(&mut self) {
+    pub(crate) fn lose_traces(&mut self) {
         self.recovery.positions.clear();
         self.note_skipped_messages();
         // The snapshot may have writes that came after these reads.

@@ -1,11 +1,11 @@
 //! Where new requests go, and for how long they wait for a leader. They wait so that their clients
 //! notice nothing of an election or a short outage.
 
-use crate::node::{Node, NodeConfig};
-use crate::raft::{NodeId, Term};
+use crate::{Node, NodeConfig};
+use raftkv_raft::{NodeId, Term};
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(in crate::node) struct Leadership {
+pub(crate) struct Leadership {
     pub node: NodeId,
     pub term: Term,
 }
@@ -49,7 +49,7 @@ impl Route {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::node) struct LeaderWait {
+pub(crate) struct LeaderWait {
     /// Requests wait for a leader until this tick.
     until_ticks: u64,
     /// Like `until_ticks`, but for those that this node would forward.
@@ -90,13 +90,13 @@ impl Node {
 
     /// The acting leader, if this node reaches it.
     #[inline]
-    pub(in crate::node) fn present_leader(&self) -> Option<Leadership> {
+    pub(crate) fn present_leader(&self) -> Option<Leadership> {
         self.acting_leader().filter(|it| it.node == self.raft.id() || self.peers.contains(it.node))
     }
 
     /// Whether requests wait for leadership to be settled: it is being transferred, or has just changed.
     #[inline]
-    pub(crate) fn is_leadership_unsettled(&self) -> bool {
+    pub fn is_leadership_unsettled(&self) -> bool {
         let is_unsettled = self.leader_wait.lasts(self.now_ticks)
             || self.now_ticks < self.leader_wait.forwarded_until_ticks;
         self.raft.is_handing_over()
@@ -158,18 +158,18 @@ impl Node {
     }
 
     /// Whether a new request goes to a leader at once.
-    pub(crate) fn reaches_leader(&self) -> bool {
+    pub fn reaches_leader(&self) -> bool {
         self.present_leader().is_some() && !self.is_leadership_unsettled()
     }
 
     /// Whether requests fail for lack of a leader.
-    pub(crate) fn is_cut_off(&self) -> bool {
+    pub fn is_cut_off(&self) -> bool {
         self.present_leader().is_none() && !self.is_leadership_unsettled()
     }
 
     /// Whether requests wait for a leader, or may be repeated at the present one.
     #[inline]
-    pub(crate) fn awaits_leader(&self) -> bool {
+    pub fn awaits_leader(&self) -> bool {
         let counts = self.pipelines.counts();
         let oldest = self.pipelines.oldest_id().and_then(|id| self.pipelines.in_flight(id));
         !self.reaches_leader()

@@ -3,14 +3,14 @@
 //!
 //! The log keeps the order of writes, and a node carries out reads as they arrive. A node also orders
 //! reads and writes among each other: a read sees the state after the writes before it, and before the
-//! writes after it. A leader does that by [`Raft::read_index`](crate::raft::Raft::read_index), and a
+//! writes after it. A leader does that by [`Raft::read_index`](raftkv_raft::Raft::read_index), and a
 //! follower in `reads.rs`. So they wait for each other only while the leader changes, and at a
 //! follower that is far behind. Searches wait everywhere.
 
 use super::route::{ReadMode, Route};
-use crate::kv::{Command, QueuesChange, Request};
-use crate::node::{Node, Routing};
-use crate::raft::{Index, Term};
+use crate::{Node, Routing};
+use raftkv_kv::{Command, QueuesChange, Request};
+use raftkv_raft::{Index, Term};
 
 /// Sets the tokens of a follower apart from terms; see [`Node::order_token`].
 const OF_FOLLOWER: Term = 1 << 63;
@@ -76,11 +76,11 @@ impl Sequence {
 
     /// Whether nothing may follow yet, whatever it is.
     #[inline]
-    pub(crate) fn is_closed(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         self.unanswered > 0 && self.kind == Some(RequestKind::Alone)
     }
 
-    pub(crate) fn last_write(&self) -> Index {
+    pub fn last_write(&self) -> Index {
         self.last_write
     }
 
@@ -115,7 +115,7 @@ impl Sequence {
     }
 
     /// Nothing may follow until all are answered.
-    pub(crate) fn close(&mut self) {
+    pub fn close(&mut self) {
         self.kind = Some(RequestKind::Alone);
     }
 
@@ -133,7 +133,7 @@ impl Node {
 
     /// While this stays the same, the reads and the writes of a client need not wait for each other.
     #[inline]
-    pub(crate) fn order_token(&self) -> Option<Term> {
+    pub fn order_token(&self) -> Option<Term> {
         match self.choose_route() {
             Route::Here => Some(self.raft.term()),
             Route::Leader { to, reads: ReadMode::Placed, .. } => Some(OF_FOLLOWER | to.term),
@@ -143,7 +143,7 @@ impl Node {
 
     /// Call this before a request of a sequence is passed to the node. Returns the token.
     #[inline]
-    pub(crate) fn prepare_order(
+    pub fn prepare_order(
         &mut self,
         sequence: &Sequence,
         kind: RequestKind,
@@ -164,7 +164,7 @@ impl Node {
         &mut self,
         sequence: &mut Sequence,
         client: u64,
-        ticket: crate::node::Ticket,
+        ticket: crate::Ticket,
         request: Request,
     ) -> bool {
         let kind = RequestKind::of(&request);
@@ -179,7 +179,7 @@ impl Node {
 
     /// The entry that a read of this client has to follow, after its write was passed to the node.
     #[inline]
-    pub(crate) fn last_write_of(&self, client: u64) -> Index {
+    pub fn last_write_of(&self, client: u64) -> Index {
         let is_unsent = self.pipelines.counts().unsent > 0
             && self.raft.is_leader()
             && self.pipelines.of(client).is_some_and(|queue| queue.counts().unsent > 0);
@@ -191,7 +191,7 @@ impl Node {
     }
 
     /// Whether a read that has to follow this entry would see the present state.
-    pub(crate) fn reads_at_once(&self, after: Index) -> bool {
+    pub fn reads_at_once(&self, after: Index) -> bool {
         let applied = self.machine.applied();
         self.term_in_charge().is_some()
             && self.raft.read_index() == Some(applied)

@@ -2,8 +2,8 @@
 
 use super::queue::{Attempt, Counts, Freshness, Pipeline, Slot, State, Totals};
 use super::route::Route;
-use crate::node::{Routing, Submitted};
-use crate::raft::Index;
+use crate::{Routing, Submitted};
+use raftkv_raft::Index;
 use slab::Slab;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) const REDIRECTED: u64 = u64::MAX / 2;
 
 #[derive(Debug, Default)]
-pub(in crate::node) struct Pipelines {
+pub(crate) struct Pipelines {
     /// An empty queue stays until the next tick, because its client mostly sends again.
     queues: Slab<Pipeline>,
     by_client: BTreeMap<u64, usize>,

@@ -1,9 +1,9 @@
 use super::queue::{Attempt, Freshness, Slot, State, Trace};
 use super::route::{Leadership, ReadMode, Route};
 use super::table::{NextStep, Pipelines};
-use crate::kv::Request;
-use crate::node::{Origin, Routing, Submission};
-use crate::raft::{Index, Term};
+use crate::{Origin, Routing, Submission};
+use raftkv_kv::Request;
+use raftkv_raft::{Index, Term};
 use std::collections::BTreeMap;
 
 const CLIENT: u64 = 7;

@@ -3,17 +3,17 @@
 //! outgrows the free memory is left to the caller, which sends it in pieces.
 
 use super::Wanted;
-use crate::kv::redis::signature::Flag;
-use crate::kv::redis::{Bounds, Db, Ended, Invocation, ReadOnly, Run, StreamedReply, Traces};
-use crate::kv::{Answer, Found, LOOK_AHEAD_KEYS};
-use crate::node::{Node, Origin, Ticket};
-use crate::raft::{Index, number};
+use crate::{Node, Origin, Ticket};
+use raftkv_kv::redis::signature::Flag;
+use raftkv_kv::redis::{Bounds, Db, Ended, Invocation, ReadOnly, Run, StreamedReply, Traces};
+use raftkv_kv::{Answer, Found, LOOK_AHEAD_KEYS};
+use raftkv_raft::{Index, number};
 use std::collections::VecDeque;
 
-/// The work ([`crate::kv::Needs`]) that a command does at once: enough for about a hundred elements.
+/// The work ([`raftkv_kv::Needs`]) that a command does at once: enough for about a hundred elements.
 const FIRST_WORK: u64 = 32 * 1024;
 /// The work of all longer commands per turn, and of one before the next one goes on.
-pub(in crate::node) const COMMAND_WORK_PER_TURN: u64 = 2_000_000;
+pub(crate) const COMMAND_WORK_PER_TURN: u64 = 2_000_000;
 const SLICE_WORK: u64 = 250_000;
 /// A reply of this length needs no free memory. One slice adds about as much to a longer one.
 const SHORT_REPLY_BYTES: usize = 1024 * 1024;
@@ -24,7 +24,7 @@ const PREFETCHED_KEYS_MAX: usize = 16 * LOOK_AHEAD_KEYS;
 
 /// A command that has paused, with the index of the state that it reads.
 #[derive(Debug)]
-pub(in crate::node) struct Unfinished {
+pub(crate) struct Unfinished {
     run: Run,
     /// The same read at its beginning, if its reply may become long.
     streamed: Option<Box<StreamedReply>>,
@@ -36,11 +36,11 @@ pub(in crate::node) struct Unfinished {
 }
 
 /// Those that may be answered as soon as they end.
-pub(in crate::node) type LongCommands = VecDeque<(Origin, Box<Unfinished>)>;
+pub(crate) type LongCommands = VecDeque<(Origin, Box<Unfinished>)>;
 
 impl Node {
     /// `seed` must differ for each call.
-    pub(in crate::node) fn begin_command(
+    pub(crate) fn begin_command(
         &self,
         origin: Origin,
         (db, invocation): (Db, Invocation<'_>),
@@ -99,24 +99,24 @@ impl Node {
         }
     }
 
-    pub(in crate::node) fn count_lookups(&self, traces: &Traces) {
+    pub(crate) fn count_lookups(&self, traces: &Traces) {
         let (hits, misses) = self.reads.lookups.get();
         self.reads.lookups.set((hits + traces.lookups.0, misses + traces.lookups.1));
     }
 
     /// How many keys the commands of clients have found since the last call, and how many they have not.
-    pub(crate) fn take_lookups(&mut self) -> (u64, u64) {
+    pub fn take_lookups(&mut self) -> (u64, u64) {
         self.reads.lookups.take()
     }
 
-    pub(in crate::node) fn replied(&self, reply: Vec<u8>, index: Index) -> Answer {
+    pub(crate) fn replied(&self, reply: Vec<u8>, index: Index) -> Answer {
         Answer::Found { found: Found::reply(reply), index, leader: number(self.raft.id()) }
     }
 
     /// Whether a reply of this length should be sent as its client reads. That is below the bounds of
     /// any read.
     #[inline]
-    pub(crate) fn prefers_pieces(&self, bytes: usize) -> bool {
+    pub fn prefers_pieces(&self, bytes: usize) -> bool {
         bytes > SHORT_REPLY_BYTES && bytes > self.free_memory_bytes() / 16
     }
 
@@ -132,16 +132,16 @@ impl Node {
         if let Origin::Client { ticket, .. } = origin {
             self.reads.streamed.extend(command.streamed.take().map(|reply| (ticket, reply)));
         }
-        self.answer(origin, crate::node::answers::no_memory_for_reply());
+        self.answer(origin, crate::answers::no_memory_for_reply());
         self.discard_command(command);
     }
 
     /// After a failure for this ticket: the reply in pieces, if only the memory was lacking.
-    pub(crate) fn take_streamed_reply(&mut self, ticket: Ticket) -> Option<Box<StreamedReply>> {
+    pub fn take_streamed_reply(&mut self, ticket: Ticket) -> Option<Box<StreamedReply>> {
         self.reads.streamed.remove(&ticket)
     }
 
-    pub(crate) fn discard_streamed_reply(&mut self, reply: StreamedReply) {
+    pub fn discard_streamed_reply(&mut self, reply: StreamedReply) {
         reply.into_runs().into_iter().for_each(|run| self.machine.discard_run(run));
     }
 
@@ -151,7 +151,7 @@ impl Node {
     }
 
     /// Once per turn.
-    pub(in crate::node) fn continue_commands(&mut self) {
+    pub(crate) fn continue_commands(&mut self) {
         let mut work = 0;
         if let Some(starved) = self.reads.starved.pop_front() {
             self.reads.commands.push_front(starved);

@@ -4,17 +4,17 @@
 //! newest entries those are. If none of them touches the keys of a read, that does not matter: the
 //! applied state gives the same reply as any later one.
 
-use crate::kv::{
+use raftkv_kv::{
     Command, EntryKind, Envelope, Eviction, Machine, RemoveDue, Request, UnappliedKeys,
 };
-use crate::raft::{Entry, Index, Payload, Raft, Term};
+use raftkv_raft::{Entry, Index, Payload, Raft, Term};
 
 /// A read looks at no more new entries than these, so that a backlog does not make its turn long.
 const NOTED_ENTRIES_MAX: Index = 16_384;
 
 /// Entries are noted when the first read follows them. No log loses entries under a lease of one term.
 #[derive(Debug, Default)]
-pub(in crate::node) struct Conflicts {
+pub(crate) struct Conflicts {
     term: Term,
     noted: Index,
     keys: UnappliedKeys,

@@ -4,16 +4,16 @@
 //!
 //! At a follower: the highest index in the leader's answers to a client. No lease read may be behind it.
 
-use crate::node::{Origin, Routing};
-use crate::raft::Index;
+use crate::{Origin, Routing};
+use raftkv_raft::Index;
 use std::collections::BTreeMap;
 
 /// Stands for all binary clients in a [`Routing`], and here also for peers and for readers without a
 /// number. A binary client's reads have either routing. No Redis client has this number.
-pub(crate) const BINARY_CLIENT: u64 = u64::MAX - 3;
+pub const BINARY_CLIENT: u64 = u64::MAX - 3;
 
 #[derive(Debug, Default)]
-pub(in crate::node) struct ReadFloors {
+pub(crate) struct ReadFloors {
     by_client: BTreeMap<u64, Index>,
     highest: Index,
 }

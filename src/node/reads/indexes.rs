@@ -9,13 +9,13 @@
 
 use super::super::answers::{failure, no_memory_for_reply, overloaded};
 use super::search_queue::{Paused, SearchQueue};
-use crate::kv::{Answer, Failure, FailureCode, Found, IndexBudget, ReadOp, ReadStep};
-use crate::node::{Node, Origin, Ticket};
-use crate::raft::{Index, NodeId, ReadId, number};
+use crate::{Node, Origin, Ticket};
+use raftkv_kv::{Answer, Failure, FailureCode, Found, IndexBudget, ReadOp, ReadStep};
+use raftkv_raft::{Index, NodeId, ReadId, number};
 use std::collections::VecDeque;
 use std::mem::{replace, take};
 
-/// The work ([`crate::kv::Needs`]) per turn for stale keys, and for builds that lack their forecast.
+/// The work ([`raftkv_kv::Needs`]) per turn for stale keys, and for builds that lack their forecast.
 const INDEX_WORK_PER_TURN: u64 = 2_000_000;
 /// The work per turn for new reads, and for each of them.
 const NEW_READS_WORK: u64 = 256_000;
@@ -27,7 +27,7 @@ const INDEX_BACKLOG_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 const NO_MEMORY_FOR_INDEX: &str = "this node lacks the memory to build the index (--memory-limit); \
     nothing was done, delete keys, drop an index without DD, or give the node more memory";
-pub(in crate::node) const CLIENT_HAS_LEFT: &str = "the client has left while its search ran";
+pub(crate) const CLIENT_HAS_LEFT: &str = "the client has left while its search ran";
 
 #[derive(Debug)]
 struct Unbegun {
@@ -37,7 +37,7 @@ struct Unbegun {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::node) struct IndexReads {
+pub(crate) struct IndexReads {
     /// Oldest first.
     waiting: VecDeque<Unbegun>,
     /// One of them waits for stale keys, or for its share of a turn.
@@ -85,7 +85,7 @@ impl Node {
 
     /// Whether the flush has any.
     #[inline]
-    pub(in crate::node) fn has_index_work(&self) -> bool {
+    pub(crate) fn has_index_work(&self) -> bool {
         let reads = &self.reads.indexes;
         !reads.waiting.is_empty()
             || (!reads.blocked.is_empty() && reads.tried_at_tick != self.now_ticks)
@@ -116,13 +116,13 @@ impl Node {
 
     /// Whether the next entry waits for the indexes. They cannot go on within an entry.
     #[inline]
-    pub(in crate::node) fn awaits_indexes(&self) -> bool {
+    pub(crate) fn awaits_indexes(&self) -> bool {
         self.has_index_backlog() || (self.reads.indexes.awaits_update && self.has_backlog_above(0))
     }
 
     /// Whether it waits because too many keys are stale.
     #[inline]
-    pub(in crate::node) fn has_index_backlog(&self) -> bool {
+    pub(crate) fn has_index_backlog(&self) -> bool {
         self.has_backlog_above(INDEX_BACKLOG_BYTES_MAX)
     }
 
@@ -135,7 +135,7 @@ impl Node {
 
     /// Once per turn, unless an entry is partly applied.
     #[inline]
-    pub(in crate::node) fn serve_indexes(&mut self) {
+    pub(crate) fn serve_indexes(&mut self) {
         if self.follows_indexes() {
             let work = INDEX_WORK_PER_TURN.min(self.affordable_work());
             self.machine.update_indexes(IndexBudget { work, room_bytes: self.update_room_bytes() });
@@ -159,7 +159,7 @@ impl Node {
 
     /// Whether [`Node::step_indexes`] would do anything.
     #[inline]
-    pub(crate) fn has_index_steps(&self) -> bool {
+    pub fn has_index_steps(&self) -> bool {
         (self.reads.indexes.running.len() > 0
             || (self.machine.uses_indexes() && self.has_background_work()))
             && !self.machine.is_applying()
@@ -168,7 +168,7 @@ impl Node {
     /// Takes one step of a search, of a build, or of freeing. Returns whether another may follow
     /// before the next flush.
     #[inline]
-    pub(crate) fn step_indexes(&mut self) -> bool {
+    pub fn step_indexes(&mut self) -> bool {
         if !self.has_index_steps() {
             return false;
         }
@@ -283,12 +283,12 @@ impl Node {
 
     /// Whether [`Node::end_abandoned_searches`] has any to look at.
     #[inline]
-    pub(crate) fn has_index_reads(&self) -> bool {
+    pub fn has_index_reads(&self) -> bool {
         self.reads.indexes.len() > 0 || !self.reads.indexes.forwarded.is_empty()
     }
 
     /// Ends the searches whose clients have left, also at the leader, and those of lost peers.
-    pub(crate) fn end_abandoned_searches(&mut self, has_left: &dyn Fn(Ticket) -> bool) {
+    pub fn end_abandoned_searches(&mut self, has_left: &dyn Fn(Ticket) -> bool) {
         self.withdraw_abandoned_searches(has_left);
         self.end_searches(&|node, id, origin| match origin {
             Origin::Client { ticket, .. } => has_left(ticket),
@@ -297,7 +297,7 @@ impl Node {
     }
 
     /// A peer no longer waits for the answer to its request.
-    pub(in crate::node) fn end_withdrawn_search(&mut self, peer: NodeId, request: u64) {
+    pub(crate) fn end_withdrawn_search(&mut self, peer: NodeId, request: u64) {
         self.end_searches(&|_, _, origin| {
             matches!(origin, Origin::Peer { node, id, .. } if (node, id) == (peer, request))
         });
@@ -327,11 +327,11 @@ impl Node {
 
 #[cfg(test)]
 mod tests {
-    use crate::kv::{Answer, IndexChange, IndexQuestion, IndexRead, Request};
-    use crate::node::testing::{create_index, finish, leader, send_many};
-    use crate::node::{Forward, ForwardBody, Node, Routing, Ticket};
-    use crate::raft::Waits;
-    use crate::util::resp::Version;
+    use crate::testing::{create_index, finish, leader, send_many};
+    use crate::{Forward, ForwardBody, Node, Routing, Ticket};
+    use raftkv_kv::{Answer, IndexChange, IndexQuestion, IndexRead, Request};
+    use raftkv_raft::Waits;
+    use raftkv_util::resp::Version;
 
     fn with_items() -> Node {
         let mut node = leader();

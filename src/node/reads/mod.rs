@@ -9,18 +9,18 @@ mod stale;
 
 use super::answers::{failure, incomplete, no_memory_for_reply, overloaded};
 use super::{Node, Origin, Routing, Submitted, in_order};
-use crate::kv::etcd::Reply;
-use crate::kv::redis::Listing;
-use crate::kv::{Answer, Budget, Failure, FailureCode, LeaseRequest, ReadOp, Request};
-use crate::kv::{AwaitedReply, EtcdError, LeaseId};
-use crate::kv::{Found, RANGE_WORK_MAX};
-use crate::node::pipeline::{RequestKind, Trace};
-use crate::raft::Term;
-use crate::raft::{self, Index, ReadId, number};
+use crate::pipeline::{RequestKind, Trace};
 use commands::{LongCommands, Unfinished};
-pub(crate) use floors::BINARY_CLIENT;
-pub(in crate::node) use floors::ReadFloors;
-pub(in crate::node) use indexes::CLIENT_HAS_LEFT;
+pub use floors::BINARY_CLIENT;
+pub(crate) use floors::ReadFloors;
+pub(crate) use indexes::CLIENT_HAS_LEFT;
+use raftkv_kv::etcd::Reply;
+use raftkv_kv::redis::Listing;
+use raftkv_kv::{Answer, Budget, Failure, FailureCode, LeaseRequest, ReadOp, Request};
+use raftkv_kv::{AwaitedReply, EtcdError, LeaseId};
+use raftkv_kv::{Found, RANGE_WORK_MAX};
+use raftkv_raft::Term;
+use raftkv_raft::{self as raft, Index, ReadId, number};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Steps that searches through keys may take per turn. Once they are used up, further searches wait for
@@ -35,7 +35,7 @@ type Listed = (Origin, Index, Listing);
 
 /// The reads that wait for a proof of leadership, for an entry, or for their turn.
 #[derive(Debug, Default)]
-pub(in crate::node) struct Reads {
+pub(crate) struct Reads {
     pending: in_order::InOrder<ReadId, PendingRead>,
     /// Those that wait until an entry is applied, by its index.
     early: BTreeSet<(Index, ReadId)>,
@@ -50,7 +50,7 @@ pub(in crate::node) struct Reads {
     /// Those whose replies wait for memory. They cause no turn, and each turn tries one again.
     pub starved: LongCommands,
     /// Replies that the caller has yet to take, together with their failures.
-    pub streamed: BTreeMap<crate::node::Ticket, Box<crate::kv::redis::StreamedReply>>,
+    pub streamed: BTreeMap<crate::Ticket, Box<raftkv_kv::redis::StreamedReply>>,
     /// The hits and misses of this node's clients' commands, until the caller takes them.
     pub lookups: std::cell::Cell<(u64, u64)>,
     /// Steps that all searches together have taken.
@@ -80,7 +80,7 @@ struct OwnClient {
 }
 
 #[derive(Debug)]
-pub(in crate::node) enum Wanted {
+pub(crate) enum Wanted {
     /// The answer was read already. It is valid if this node led at that time.
     Found(Answer),
     /// Like `Found`, but for a command that has begun its reply.
@@ -192,7 +192,7 @@ impl Node {
     /// `after`. The node carries it out when exactly that much is applied, so it sees nothing that its
     /// client writes later. The answer waits until this node has proved that it still led after the read
     /// arrived, which a read lease does at once. Returns the length in bytes of the requested value.
-    pub(in crate::node) fn begin_read(
+    pub(crate) fn begin_read(
         &mut self,
         origin: Origin,
         request: Request,
@@ -252,7 +252,7 @@ impl Node {
 
     /// `None` if the read must wait until this node has proved that it leads: it looks at many keys,
     /// begins a backup, or renews a lease.
-    pub(in crate::node) fn carry_out_read(
+    pub(crate) fn carry_out_read(
         &self,
         origin: Origin,
         request: &Request,
@@ -283,7 +283,7 @@ impl Node {
     }
 
     /// The entry at this index has just been applied.
-    pub(in crate::node) fn carry_out_reads(&mut self, index: Index) {
+    pub(crate) fn carry_out_reads(&mut self, index: Index) {
         while let Some(&(_, id)) = self.reads.early.first().filter(|read| read.0 <= index) {
             self.reads.early.pop_first();
             let found = self.reads.pending.get(&id).and_then(|read| match &read.wanted {
@@ -304,7 +304,7 @@ impl Node {
     }
 
     /// Fails the reads that wait for an entry which this node will not apply.
-    pub(in crate::node) fn abort_early_reads(&mut self, is_lost: impl Fn(&Node, Index) -> bool) {
+    pub(crate) fn abort_early_reads(&mut self, is_lost: impl Fn(&Node, Index) -> bool) {
         let lost = self.reads.early.iter().filter(|(index, _)| is_lost(self, *index));
         for (_, id) in lost.copied().collect::<Vec<_>>() {
             self.abort_read(id);
@@ -313,7 +313,7 @@ impl Node {
 
     /// This node may not lead any more. The read fails, unless it waits for the log
     /// (`pipeline/recovery.rs`).
-    pub(in crate::node) fn abort_read(&mut self, id: ReadId) {
+    pub(crate) fn abort_read(&mut self, id: ReadId) {
         if self.pipelines.is_in_flight(id) || self.trace_read(id) {
             return;
         }
@@ -351,7 +351,7 @@ impl Node {
     }
 
     /// This node has proved that it still led after that read arrived.
-    pub(in crate::node) fn confirm_read(&mut self, id: ReadId) {
+    pub(crate) fn confirm_read(&mut self, id: ReadId) {
         let Some(read) = self.reads.pending.get_mut(&id) else { return };
         read.is_confirmed = true;
         if let Some(PendingRead { wanted: Wanted::Request(Request::Lease(request)), .. }) =
@@ -375,20 +375,20 @@ impl Node {
         (sees_keys && self.machine.is_applying()).then(|| self.machine.applied() + 1)
     }
 
-    /// See [`crate::kv::Machine::begin_reply`]. The caller has made sure that enough is applied.
-    pub(crate) fn begin_reply(&mut self, request: &Request) -> Result<Reply, EtcdError> {
+    /// See [`raftkv_kv::Machine::begin_reply`]. The caller has made sure that enough is applied.
+    pub fn begin_reply(&mut self, request: &Request) -> Result<Reply, EtcdError> {
         self.machine.begin_reply(request)
     }
 
     /// A tag for a transaction, and the place where its reply will be if this node applies it.
-    pub(crate) fn await_reply(&mut self) -> (u64, AwaitedReply) {
+    pub fn await_reply(&mut self) -> (u64, AwaitedReply) {
         let tag = self.next_id();
         (tag, self.machine.await_reply(tag))
     }
 
     /// Carries out some of the searches. The others wait for the next turn, so that turns stay short and
     /// other reads are not delayed.
-    pub(in crate::node) fn search(&mut self) {
+    pub(crate) fn search(&mut self) {
         let upto = self.reads.search_steps + SEARCH_STEPS_PER_TURN;
         while self.reads.search_steps < upto
             && let Some(Search { id, origin, request }) = self.reads.searches.pop_front()
@@ -434,7 +434,7 @@ impl Node {
     }
 
     /// Answers a confirmed read. A search joins the queue instead.
-    pub(in crate::node) fn answer_read(&mut self, id: ReadId, origin: Origin, wanted: Wanted) {
+    pub(crate) fn answer_read(&mut self, id: ReadId, origin: Origin, wanted: Wanted) {
         // The follower may wait until it has applied as much as this read has seen.
         if let Origin::Peer { node, .. } = origin {
             self.raft.tell_commit(node);
@@ -478,7 +478,7 @@ impl Node {
     /// For a caller that copies the whole value of this answer into a reply. Returns a failure if there
     /// is no memory for that.
     #[inline]
-    pub(crate) fn reserve_for_value(&self, answer: Answer) -> Answer {
+    pub fn reserve_for_value(&self, answer: Answer) -> Answer {
         match answer {
             Answer::Value { value: Some(value), .. } if !self.reserve_for_reply(value.len()) => {
                 no_memory_for_reply()

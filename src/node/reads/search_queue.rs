@@ -4,9 +4,9 @@
 //! the oldest search goes on. So a search waits for a few times its own work for each search before it,
 //! however long that one is, and searches of the same length end one after the other.
 
-use crate::kv::RunningSearch;
-use crate::node::Origin;
-use crate::raft::{Index, ReadId};
+use crate::Origin;
+use raftkv_kv::RunningSearch;
+use raftkv_raft::{Index, ReadId};
 use std::collections::VecDeque;
 
 const LEVELS: usize = 10;

@@ -6,15 +6,15 @@
 //! answer really depends on what is due.
 
 use super::commands::COMMAND_WORK_PER_TURN;
-use crate::kv::redis::{Db, Invocation, ReadOnly, Run};
-use crate::kv::{Answer, Key, ReadOp, Request, Store, UsedKey};
-use crate::node::{DueKeys, Node};
+use crate::{DueKeys, Node};
+use raftkv_kv::redis::{Db, Invocation, ReadOnly, Run};
+use raftkv_kv::{Answer, Key, ReadOp, Request, Store, UsedKey};
 use std::collections::BTreeSet;
 
 impl Node {
     /// The due keys that the leader has to remove before this node may answer a read from its own
     /// state.
-    pub(crate) fn due_keys_of_local_read(&self, request: &Request) -> Option<DueKeys> {
+    pub fn due_keys_of_local_read(&self, request: &Request) -> Option<DueKeys> {
         let needs_removal = || self.present_leader().is_some() || self.depends_on_due(request);
         self.due_keys_of(request).filter(|_| needs_removal())
     }
@@ -42,7 +42,7 @@ impl Node {
 
     /// Executes the command of a request on this node's present state, which may be out of date. `None`:
     /// it needs more than one turn, its reply depends on what is due, or this node cannot read now.
-    pub(crate) fn read_command_locally(
+    pub fn read_command_locally(
         &mut self,
         request: &Request,
         (db, invocation): (Db, Invocation<'_>),

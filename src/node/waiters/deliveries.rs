@@ -2,15 +2,15 @@
 //!
 //! That is a delivery in the state (`kv/queues/deliveries/`).
 
-use crate::kv::redis::{Invocation, RedisOp, Writing};
-use crate::kv::rules::CLAIMED_DELIVERIES;
-use crate::kv::{Answer, Command, HeldPop, Holder, Request};
-use crate::node::Node;
-use crate::raft::{Index, NodeId};
+use crate::Node;
+use raftkv_kv::redis::{Invocation, RedisOp, Writing};
+use raftkv_kv::rules::CLAIMED_DELIVERIES;
+use raftkv_kv::{Answer, Command, HeldPop, Holder, Request};
+use raftkv_raft::{Index, NodeId};
 
 impl Node {
     /// The pop of a client of `node`, marked so that apply holds its elements. `None`: no change.
-    pub(crate) fn as_delivery(&self, pop: &Request, node: NodeId) -> Option<Request> {
+    pub fn as_delivery(&self, pop: &Request, node: NodeId) -> Option<Request> {
         let (db, pop, None) = pop.invocation()? else { return None };
         let of_node = Holder { node, ..Holder::default() }.to_bytes(0);
         let pop = Writing::Command(Invocation {
@@ -25,7 +25,7 @@ impl Node {
     }
 
     /// Whether a session remembers this reply, or a protected queue holds its elements.
-    pub(crate) fn is_kept_elsewhere(&self, pop: &Request, reply: &[u8]) -> bool {
+    pub fn is_kept_elsewhere(&self, pop: &Request, reply: &[u8]) -> bool {
         let Some((db, pop, None)) = pop.invocation() else { return true };
         let (queues, store) = (self.machine.queues(), self.machine.store());
         pop.holder.is_some()
@@ -34,12 +34,12 @@ impl Node {
     }
 
     /// Whether this node has applied a pop of its own clients for which the leader's answer is missing.
-    pub(crate) fn has_unanswered_pops(&self) -> bool {
+    pub fn has_unanswered_pops(&self) -> bool {
         self.waiters.registrations.applied_pops().is_some_and(|pops| !pops.is_empty())
     }
 
     /// Of these applied pops, keeps those whose replies this node is not going to give to its caller.
-    pub(crate) fn retain_unanswerable(&self, pops: &mut Vec<Index>) {
+    pub fn retain_unanswerable(&self, pops: &mut Vec<Index>) {
         let Some(mut awaited) = self.waiters.registrations.applied_pops() else {
             return pops.clear();
         };

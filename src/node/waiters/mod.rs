@@ -16,12 +16,12 @@ mod registered;
 mod serving;
 mod wait_queues;
 
-pub(crate) use wait_queues::WaitQueues;
+pub use wait_queues::WaitQueues;
 
-use crate::kv::redis::waiting::{Awaited, NULL_REPLY, Supply};
-use crate::kv::{Answer, Envelope, Executed, Outcome, QueuesChange, Request};
-use crate::node::{Node, Origin, Routing, Ticket};
-use crate::raft::{Index, Payload, Term};
+use crate::{Node, Origin, Routing, Ticket};
+use raftkv_kv::redis::waiting::{Awaited, NULL_REPLY, Supply};
+use raftkv_kv::{Answer, Envelope, Executed, Outcome, QueuesChange, Request};
+use raftkv_raft::{Index, Payload, Term};
 use registered::Registrations;
 use serving::ServedPops;
 use std::collections::BTreeMap;
@@ -34,17 +34,17 @@ const WAKING_STEPS_PER_TURN: usize = 16 * 1024;
 const WAITER_STEPS: usize = 7;
 
 /// The caller chooses it. The oldest waiter has the lowest.
-pub(crate) type WaiterId = u64;
+pub type WaiterId = u64;
 
 /// A blocking command that has found nothing.
 #[derive(Debug)]
-pub(crate) struct ParkedCommand {
+pub struct ParkedCommand {
     pub awaited: Rc<Awaited>,
     /// The command as it is executed without waiting.
     pub request: Request,
     pub routing: Routing,
     /// What has allowed it (`node/users.rs`).
-    pub users: crate::raft::Index,
+    pub users: raftkv_raft::Index,
     /// For how long its client has waited already. So it keeps its place after a release.
     pub waited_ms: u64,
 }
@@ -67,7 +67,7 @@ enum Place {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::node) struct Waiters {
+pub(crate) struct Waiters {
     /// The waiters of this node's clients.
     own: BTreeMap<WaiterId, OwnWaiter>,
     queues: WaitQueues,
@@ -112,23 +112,23 @@ impl Waiters {
 impl Node {
     /// Whether entries must have their events kept ([`Node::take_events`]).
     #[inline]
-    pub(crate) fn has_waiters(&self) -> bool {
+    pub fn has_waiters(&self) -> bool {
         !self.waiters.is_empty()
     }
 
     /// What this node's clients wait for.
-    pub(crate) fn wait_queues(&self) -> &WaitQueues {
+    pub fn wait_queues(&self) -> &WaitQueues {
         &self.waiters.queues
     }
 
     /// Whether the leader serves the pops that are parked now.
-    pub(crate) fn registers_pops(&self) -> bool {
+    pub fn registers_pops(&self) -> bool {
         self.present_leader().is_some()
     }
 
     /// The client waits until the answer with this ticket comes. This node must have applied the state
     /// in which the command has found nothing. Returns whether another node will pop for it.
-    pub(crate) fn park(&mut self, id: WaiterId, ticket: Ticket, command: ParkedCommand) -> bool {
+    pub fn park(&mut self, id: WaiterId, ticket: Ticket, command: ParkedCommand) -> bool {
         let origin = Origin::Client { ticket, users: command.users, arrival: self.next_id() };
         let is_pop = command.request.is_write();
         let place = match self.present_leader().filter(|_| is_pop) {
@@ -149,7 +149,7 @@ impl Node {
 
     /// Ends a wait. Its answer is a release, unless the command has been executed already. Returns
     /// whether that answer comes even without a leader.
-    pub(crate) fn withdraw(&mut self, id: WaiterId) -> bool {
+    pub fn withdraw(&mut self, id: WaiterId) -> bool {
         match self.waiters.own.get(&id).map(|waiter| waiter.place) {
             Some(Place::Here) => self.release_own(id),
             Some(Place::Served(served)) => self.release_served(served),
@@ -186,7 +186,7 @@ impl Node {
     }
 
     /// An entry has just been applied, and is not answered yet.
-    pub(in crate::node) fn note_entry_for_waiters(
+    pub(crate) fn note_entry_for_waiters(
         &mut self,
         (index, term): (Index, Term),
         payload: &Payload,
@@ -208,7 +208,7 @@ impl Node {
     }
 
     #[inline]
-    pub(in crate::node) fn has_waiters_to_wake(&self) -> bool {
+    pub(crate) fn has_waiters_to_wake(&self) -> bool {
         !self.waiters.is_empty()
             && (self.waiters.has_missed_events
                 || self.waiters.queues.has_listed()
@@ -217,7 +217,7 @@ impl Node {
 
     /// Once per turn, after the entries are applied. Each queue compares the present state with its
     /// waiters, so no wake-up is lost.
-    pub(in crate::node) fn wake_waiters(&mut self) {
+    pub(crate) fn wake_waiters(&mut self) {
         if std::mem::take(&mut self.waiters.has_missed_events) {
             self.waiters.queues.list_all();
             self.waiters.served.queues.list_all();
@@ -232,7 +232,7 @@ impl Node {
         self.waiters.reply_bytes = 0;
     }
 
-    pub(in crate::node) fn tick_waiters(&mut self) {
+    pub(crate) fn tick_waiters(&mut self) {
         if self.waiters.is_empty() {
             return;
         }
@@ -307,7 +307,7 @@ impl Node {
     }
 
     /// This node has dropped its state.
-    pub(in crate::node) fn give_up_waiters(&mut self) {
+    pub(crate) fn give_up_waiters(&mut self) {
         self.stop_serving_pops();
         self.lose_registrations();
         self.resolve_registrations(|_, _| true);

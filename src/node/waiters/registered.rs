@@ -10,13 +10,13 @@
 //!   A later leader may return a delivery too, so that takes a fence in its term.
 
 use super::{ParkedCommand, WaiterId};
-use crate::kv::{Answer, EntryKind, Executed, FailureCode, Request};
-use crate::node::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
-use crate::node::leader::fences::is_behind_fence;
-use crate::node::long_outcomes::LEFT_OUT;
-use crate::node::pipeline::Leadership;
-use crate::node::{ForwardBody, Node, NodeMessage, Origin, Routing};
-use crate::raft::{Index, NodeId, Payload, Term, number};
+use crate::answers::{OUTCOME_UNKNOWN_ADVICE, failure};
+use crate::leader::fences::is_behind_fence;
+use crate::long_outcomes::LEFT_OUT;
+use crate::pipeline::Leadership;
+use crate::{ForwardBody, Node, NodeMessage, Origin, Routing};
+use raftkv_kv::{Answer, EntryKind, Executed, FailureCode, Request};
+use raftkv_raft::{Index, NodeId, Payload, Term, number};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug)]
@@ -122,14 +122,14 @@ impl Node {
     }
 
     /// Whether only a fence can tell what has become of a registration.
-    pub(in crate::node) fn has_registration_in_doubt(&self, leader: Leadership) -> bool {
+    pub(crate) fn has_registration_in_doubt(&self, leader: Leadership) -> bool {
         let Registrations { by_id, overdue } = &self.waiters.registrations;
         let mut lost = overdue.iter().take_while(|(ticks, _)| *ticks <= self.now_ticks);
         lost.any(|(_, id)| by_id[id].to == leader)
     }
 
     /// The connection to this peer is gone.
-    pub(in crate::node) fn doubt_registrations_with(&mut self, peer: NodeId) {
+    pub(crate) fn doubt_registrations_with(&mut self, peer: NodeId) {
         let registrations = &mut self.waiters.registrations;
         for id in registrations.ids(|_, it| it.to.node == peer) {
             registrations.expect_answer(id, 0);
@@ -137,7 +137,7 @@ impl Node {
     }
 
     /// A snapshot has replaced entries that this node has not applied.
-    pub(in crate::node) fn lose_registrations(&mut self) {
+    pub(crate) fn lose_registrations(&mut self) {
         let registrations = &mut self.waiters.registrations;
         registrations.by_id.values_mut().for_each(|it| it.log = Logged::Unknown);
         for id in registrations.ids(|_, _| true) {
@@ -147,7 +147,7 @@ impl Node {
 
     /// Returns the answer if it is for another request. `from` is `None` if the request was never sent.
     #[inline]
-    pub(in crate::node) fn registration_answered(
+    pub(crate) fn registration_answered(
         &mut self,
         from: Option<NodeId>,
         id: u64,
@@ -225,7 +225,7 @@ impl Node {
     }
 
     /// The first entry of this term was applied.
-    pub(in crate::node) fn resolve_registrations_before(&mut self, term: Term) {
+    pub(crate) fn resolve_registrations_before(&mut self, term: Term) {
         if let Some(leader) = self.raft.leader().filter(|id| *id != self.raft.id()) {
             let (registrations, queues) = (&mut self.waiters.registrations, self.machine.queues());
             let may_return = |index| queues.deliveries().is_open(index);
@@ -243,7 +243,7 @@ impl Node {
     }
 
     /// No further entry can concern the registrations with these ids and terms.
-    pub(in crate::node) fn resolve_registrations(&mut self, is_meant: impl Fn(u64, Term) -> bool) {
+    pub(crate) fn resolve_registrations(&mut self, is_meant: impl Fn(u64, Term) -> bool) {
         for id in self.waiters.registrations.ids(|id, it| is_meant(id, it.to.term)) {
             self.resolve_registration(id);
         }

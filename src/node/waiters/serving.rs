@@ -11,13 +11,13 @@
 
 use super::wait_queues::{Claim, WaitQueue, WaitQueues};
 use super::{ParkedCommand, WAITER_STEPS, WaiterId};
-use crate::kv::redis::waiting::{Awaited, Supply, visit_supplies};
-use crate::kv::{Answer, Command, Envelope, Executed, FailureCode, QueuesChange, Request};
-use crate::node::answers::{failure, overloaded};
-use crate::node::checks::Writer;
-use crate::node::long_outcomes::{self, LEFT_OUT};
-use crate::node::{Node, Origin, Routing, TermTag};
-use crate::raft::{Index, NodeId, Payload};
+use crate::answers::{failure, overloaded};
+use crate::checks::Writer;
+use crate::long_outcomes::{self, LEFT_OUT};
+use crate::{Node, Origin, Routing, TermTag};
+use raftkv_kv::redis::waiting::{Awaited, Supply, visit_supplies};
+use raftkv_kv::{Answer, Command, Envelope, Executed, FailureCode, QueuesChange, Request};
+use raftkv_raft::{Index, NodeId, Payload};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
@@ -97,7 +97,7 @@ fn peer_key(origin: Origin) -> Option<PeerKey> {
 
 /// Registrations.
 impl Node {
-    pub(in crate::node) fn withdraw_remote(&mut self, node: NodeId, registration: u64) {
+    pub(crate) fn withdraw_remote(&mut self, node: NodeId, registration: u64) {
         if let Some(&served) = self.waiters.served.by_peer.get(&(node, registration)) {
             self.release_served(served);
         }
@@ -108,12 +108,7 @@ impl Node {
         self.answer(origin, Answer::Failed(failure(FailureCode::Malformed, what)));
     }
 
-    pub(in crate::node) fn serve_remote(
-        &mut self,
-        origin: Origin,
-        request: Request,
-        waited_ms: u64,
-    ) {
+    pub(crate) fn serve_remote(&mut self, origin: Origin, request: Request, waited_ms: u64) {
         let Origin::Peer { node, id, term: Some(term), .. } = origin else {
             return self.refuse_registration(origin);
         };
@@ -181,7 +176,7 @@ impl Node {
     }
 
     /// This node no longer leads. The other nodes learn from their logs what has become of their pops.
-    pub(in crate::node) fn stop_serving_pops(&mut self) {
+    pub(crate) fn stop_serving_pops(&mut self) {
         let served = std::mem::take(&mut self.waiters.served);
         for own in served.parked.into_values().filter_map(|pop| pop.own) {
             self.release_own(own);
@@ -193,7 +188,7 @@ impl Node {
 impl Node {
     /// This command has just been proposed.
     #[inline]
-    pub(in crate::node) fn serve_pops_behind(&mut self, index: Index) {
+    pub(crate) fn serve_pops_behind(&mut self, index: Index) {
         if !self.waiters.served.parked.is_empty() {
             self.offer_elements_of(index);
         }
@@ -266,7 +261,7 @@ impl Node {
     }
 
     /// Proposes pops for the elements that the state has, and that no proposed pop is to take.
-    pub(in crate::node) fn serve_listed_pops(&mut self) {
+    pub(crate) fn serve_listed_pops(&mut self) {
         while self.may_serve_listed()
             && self.waiters.has_steps()
             && let Some(queue) = self.waiters.served.queues.next_listed()
@@ -344,7 +339,7 @@ impl Node {
     }
 
     /// This node has appended a fence for a peer, whose log now decides its earlier registrations.
-    pub(in crate::node) fn fence_pops(&mut self, node: NodeId, fence: u64) {
+    pub(crate) fn fence_pops(&mut self, node: NodeId, fence: u64) {
         self.release_pops_of(node, fence);
         let served = &mut self.waiters.served;
         let is_fenced = |pop: &Unreceived| peer_key(pop.origin).is_some_and(|it| it.1 < fence);
@@ -367,7 +362,7 @@ impl Node {
     }
 
     /// Nothing more is popped for this node. It may miss the releases, so it is owed a fence.
-    pub(in crate::node) fn dismiss_pops_of(&mut self, node: NodeId) {
+    pub(crate) fn dismiss_pops_of(&mut self, node: NodeId) {
         if let Some(highest) = self.release_pops_of(node, u64::MAX) {
             self.waiters.served.dismissed.insert(node, highest + 1);
         }
@@ -395,7 +390,7 @@ impl Node {
     }
 
     /// The newest goes back first, so the key has its old order. Returns whether all are proposed.
-    pub(crate) fn return_pops_of(&mut self, node: NodeId) -> bool {
+    pub fn return_pops_of(&mut self, node: NodeId) -> bool {
         let all = (node, 0)..=(node, Index::MAX);
         while let Some((&key, pop)) = self.waiters.served.unreceived.range(all.clone()).next_back()
         {

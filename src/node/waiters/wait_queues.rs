@@ -1,9 +1,9 @@
 //! Who waits for which key, in which order, and which queues have to be looked at.
 
-use crate::kv::collections::{EntryId, Type};
-use crate::kv::redis::waiting::{Awaited, Source, Supply};
-use crate::kv::redis::{ByDb, Db};
-use crate::kv::{EventClass, KeyEvent, Machine, Store};
+use raftkv_kv::collections::{EntryId, Type};
+use raftkv_kv::redis::waiting::{Awaited, Source, Supply};
+use raftkv_kv::redis::{ByDb, Db};
+use raftkv_kv::{EventClass, KeyEvent, Machine, Store};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
@@ -42,7 +42,7 @@ pub(super) struct Claim {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct WaitQueues {
+pub struct WaitQueues {
     /// Readers of a stream are ordered by the id after which they read, and the leader's pops by the
     /// time at which they began to wait. Then come the ids of the waiters.
     parked: BTreeMap<WaitQueue, BTreeSet<(EntryId, u64)>>,

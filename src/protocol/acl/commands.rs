@@ -1,9 +1,9 @@
 //! Credentials, and the replies of `ACL`. `redis/commands/acl.rs` parses the command.
 
-use crate::kv::{
+use crate::redis::resp::{Version, put_array, put_bulk, put_map, put_set};
+use raftkv_kv::{
     Command, DEFAULT_USER, Databases, PasswordHash, Request, User, Users, UsersChange, hex,
 };
-use crate::protocol::redis::resp::{Version, put_array, put_bulk, put_map, put_set};
 
 /// The shortest password that is taken without a warning: 128 random bits in base64.
 pub const PASSWORD_CHARS_MIN: usize = 22;
@@ -48,7 +48,7 @@ impl Credentials {
 }
 
 /// For a password with fewer than [`PASSWORD_CHARS_MIN`] characters.
-pub(crate) fn short_password_warning(user: &str) -> String {
+pub fn short_password_warning(user: &str) -> String {
     format!(
         "the new password of user {user} has fewer than {PASSWORD_CHARS_MIN} characters, so it may be \
          guessed, also from a backup or a token; ACL GENPASS makes a safe one"
@@ -61,7 +61,7 @@ pub(crate) fn require_password(hash: Option<&PasswordHash>) -> Request {
 }
 
 /// Like `require_password`, but several may overlap.
-pub(crate) fn require_passwords(hashes: &[PasswordHash]) -> Request {
+pub fn require_passwords(hashes: &[PasswordHash]) -> Request {
     let first = if hashes.is_empty() { "nopass" } else { "resetpass" };
     let rules = hashes.iter().fold(first.to_owned(), |rules, hash| rules + " #" + &hex(hash));
     let change = UsersChange::Set { name: DEFAULT_USER, rules: rules.as_bytes() };
@@ -69,7 +69,7 @@ pub(crate) fn require_passwords(hashes: &[PasswordHash]) -> Request {
 }
 
 /// Whether the user can give itself every right. Then it gains nothing by running a member.
-pub(crate) fn is_administrator(user: &User) -> bool {
+pub fn is_administrator(user: &User) -> bool {
     let may_change_users =
         |rules| super::requests::check_subcommand(rules, "acl", "setuser").is_ok();
     user.is_on() && user.rule_sets().any(may_change_users)

@@ -4,10 +4,10 @@
 //! follow the rules for channels, and client tracking those for keys.
 
 use super::permissions::Denial;
-use crate::kv::entry::op::{Op, Step};
-use crate::kv::redis::{Db, database};
-use crate::kv::{Command, Databases, EntryKind, Request, User};
-use crate::protocol::redis::Call;
+use crate::redis::Call;
+use raftkv_kv::entry::op::{Op, Step};
+use raftkv_kv::redis::{Db, database};
+use raftkv_kv::{Command, Databases, EntryKind, Request, User};
 
 /// `used` is not called for a user who may use all databases.
 pub(super) fn check_databases(user: &User, used: impl FnOnce() -> Databases) -> Result<(), Denial> {

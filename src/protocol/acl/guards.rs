@@ -2,7 +2,7 @@
 
 use super::Denial;
 use super::requests::check_prefix;
-use crate::kv::{KeyAccess, User};
+use raftkv_kv::{KeyAccess, User};
 
 /// All arguments are channels.
 pub(crate) fn channels(user: &User, args: &[&[u8]]) -> Result<(), Denial> {
@@ -33,7 +33,7 @@ pub(crate) fn range(user: &User, args: &[&[u8]]) -> Result<(), Denial> {
 }
 
 /// `CHANGES` shows all keys with the last `PREFIX` among its options.
-pub(crate) fn changes(user: &User, args: &[&[u8]]) -> Result<(), Denial> {
+pub fn changes(user: &User, args: &[&[u8]]) -> Result<(), Denial> {
     let is_prefix = |option: &&[&[u8]]| option[0].eq_ignore_ascii_case(b"prefix");
     let prefix = args.chunks(2).rfind(is_prefix).and_then(|option| option.get(1));
     check_prefix(user, prefix.copied().unwrap_or_default())

@@ -6,14 +6,14 @@
 use super::databases::{check_databases, used_by_step};
 use super::permissions::{Denial, Subject, admit_call, check_sets};
 use super::requests::{admit_request, check_keys, check_name, check_step, name_of};
-use crate::kv::entry::op::{Op, Ops, Step};
-use crate::kv::redis::waiting::XREAD_OR_IDS;
-use crate::kv::redis::{Db, Invocation, Reading};
-use crate::kv::{Command, KeyAccess, ReadOp, Request, TransactionStep, User};
-use crate::node::Submission;
-use crate::protocol::binary::scripts::{self, Body, Eval, Part};
-use crate::protocol::redis::{Call, Row};
-use crate::util::codec::Reader;
+use crate::binary::scripts::{self, Body, Eval, Part};
+use crate::redis::{Call, Row};
+use raftkv_kv::entry::op::{Op, Ops, Step};
+use raftkv_kv::redis::waiting::XREAD_OR_IDS;
+use raftkv_kv::redis::{Db, Invocation, Reading};
+use raftkv_kv::{Command, KeyAccess, ReadOp, Request, TransactionStep, User};
+use raftkv_node::Submission;
+use raftkv_util::codec::Reader;
 
 /// The other commands that may have made the operation of this name.
 fn synonyms(name: &str) -> &'static str {
@@ -33,7 +33,7 @@ fn synonyms(name: &str) -> &'static str {
     }
 }
 
-pub(crate) fn readmit(user: &User, submission: &Submission) -> bool {
+pub fn readmit(user: &User, submission: &Submission) -> bool {
     match submission {
         Submission::Store(request) => readmit_request(user, request),
         Submission::Script(call) => {
@@ -58,11 +58,11 @@ fn readmit_request(user: &User, request: &Request) -> bool {
 }
 
 /// Whether the user may run the command at all.
-pub(crate) fn readmit_row(user: &User, row: &Row) -> bool {
+pub fn readmit_row(user: &User, row: &Row) -> bool {
     check_sets(user, |rules| Subject::of(row).check(rules)).is_ok()
 }
 
-pub(crate) fn readmit_ops(user: &User, ops: &Ops<'_>) -> bool {
+pub fn readmit_ops(user: &User, ops: &Ops<'_>) -> bool {
     let mut are_allowed = true;
     ops.for_each_step(|step| are_allowed &= readmit_step(user, step));
     are_allowed
@@ -78,7 +78,7 @@ fn readmit_script(user: &User, script: &Eval<'_>) -> bool {
 }
 
 /// Whether one set of rules allows the keys that a script declares.
-pub(crate) fn readmit_declared(rules: &User, keys: &[&[u8]], may_write: bool) -> bool {
+pub fn readmit_declared(rules: &User, keys: &[&[u8]], may_write: bool) -> bool {
     check_keys(rules, keys.iter().copied(), KeyAccess { reads: true, writes: may_write }).is_ok()
 }
 
@@ -136,7 +136,7 @@ mod tests {
     fn every_synonym_is_a_command() {
         for name in "set del mset incrby expire flushall mget exists ttl scan digest".split(' ') {
             for synonym in synonyms(name).split(' ') {
-                assert!(crate::protocol::redis::find(synonym.as_bytes()).is_some(), "{synonym}");
+                assert!(crate::redis::find(synonym.as_bytes()).is_some(), "{synonym}");
             }
         }
     }

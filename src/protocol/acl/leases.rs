@@ -13,16 +13,16 @@
 use super::databases::check_first_database;
 use super::permissions::Denial;
 use super::requests::{check_subcommand, name_of};
-use crate::kv::entry::op::{Op, Step};
-use crate::kv::etcd::leased_puts;
-use crate::kv::{
+use raftkv_kv::entry::op::{Op, Step};
+use raftkv_kv::etcd::leased_puts;
+use raftkv_kv::{
     Command, Key, KeyAccess, LeaseChange, LeaseId, LeaseRequest, Request, Store, User,
 };
 use std::collections::BTreeSet;
 
 /// What a request does with leases that may have keys.
 #[derive(Debug)]
-pub(crate) struct LeaseUse {
+pub struct LeaseUse {
     /// The command and subcommand under which the user needs access to the keys.
     command: (&'static str, &'static str),
     access: KeyAccess,
@@ -32,7 +32,7 @@ pub(crate) struct LeaseUse {
 
 impl LeaseUse {
     /// `None`: the keys of leases do not matter to this request.
-    pub(crate) fn of(request: &Request, store: &Store) -> Option<Self> {
+    pub fn of(request: &Request, store: &Store) -> Option<Self> {
         let (subcommand, access, ids) = match request {
             Request::Lease(LeaseRequest::KeepAlive { ids }) => {
                 ("keepalive", KeyAccess::WRITE, Some(ids.iter().copied().collect()))
@@ -85,7 +85,7 @@ impl LeaseUse {
     }
 
     /// Adds the number of keys and ranges that it has compared with rules to `steps`.
-    pub(crate) fn check(&self, user: &User, store: &Store, steps: &mut u64) -> Result<(), Denial> {
+    pub fn check(&self, user: &User, store: &Store, steps: &mut u64) -> Result<(), Denial> {
         // A key counts as allowed under the rules that also allow the command. `COPY` and scripts attach
         // keys under other names than `SET`, and were checked under those.
         let (name, subcommand) = self.command;

@@ -22,19 +22,19 @@ mod permissions;
 mod requests;
 mod tokens;
 
+pub(crate) use commands::require_password;
 pub use commands::{
     ACL_HELP, AclQuery, Credentials, PASSWORD_CHARS_MIN, hash_password, put_rules, put_user,
     put_users, user_of,
 };
-pub(crate) use commands::{
-    is_administrator, require_password, require_passwords, short_password_warning,
-};
-pub(crate) use in_flight::{readmit, readmit_declared, readmit_ops, readmit_row};
-pub(crate) use leases::LeaseUse;
+pub use commands::{is_administrator, require_passwords, short_password_warning};
+pub use in_flight::{readmit, readmit_declared, readmit_ops, readmit_row};
+pub use leases::LeaseUse;
+pub use permissions::admit_call;
+pub(crate) use permissions::has_first_argument;
 pub(super) use permissions::is_known;
 pub use permissions::{Audited, Denial, audited_call, check_call, check_sets, names_in};
-pub(crate) use permissions::{admit_call, has_first_argument};
-pub(crate) use requests::{
+pub use requests::{
     admit_request, admit_request_in, check_definition, check_leader_change, check_lock,
     check_subcommand,
 };
@@ -42,4 +42,4 @@ pub use requests::{
     audited_request, check_changes, check_leased, check_request, check_status, check_users,
     check_watch,
 };
-pub(crate) use tokens::{TOKEN_PASSWORD_BYTES_MAX, open_token, seal_token};
+pub use tokens::{TOKEN_PASSWORD_BYTES_MAX, open_token, seal_token};

@@ -1,9 +1,9 @@
 //! Whether a user may run a Redis command. Its row in the command table says what the rules apply to.
 
 use super::databases::{check_databases, used_by_call};
-use crate::kv::User;
-use crate::kv::redis::Db;
-use crate::protocol::redis::table::{CATEGORIES, Call, Categories, Flag, Row, rows};
+use crate::redis::table::{CATEGORIES, Call, Categories, Flag, Row, rows};
+use raftkv_kv::User;
+use raftkv_kv::redis::Db;
 
 /// A backup has no Redis command, but rules may name it. Its categories are those of `SYNC`.
 pub(super) const BACKUP: Subject =
@@ -137,7 +137,7 @@ pub fn check_sets(user: &User, check: impl Fn(&User) -> Result<(), Denial>) -> R
 
 /// Whether the user may run the command after it has selected `db`. The caller goes on to check the keys
 /// of leases ([`super::LeaseUse`]).
-pub(crate) fn admit_call(user: &User, call: &Call<'_>, db: Db) -> Result<(), Denial> {
+pub fn admit_call(user: &User, call: &Call<'_>, db: Db) -> Result<(), Denial> {
     if !call.row.subcommands.is_empty() {
         // No subcommand has matched. Only `COMMAND` works without one, and libraries send it first.
         let is_bare = call.args.is_empty() && call.row.arity.allows(0);

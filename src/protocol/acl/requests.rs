@@ -3,26 +3,26 @@
 
 use super::databases::{check_databases, check_first_database, used_by_request};
 use super::permissions::{Audited, BACKUP, Denial, Subject, check_all_keys};
-use crate::kv::entry::op::{Op, Ops, Report, Step};
-use crate::kv::etcd::{Touch, TouchKind, is_single_write, touched, touched_by_range};
-use crate::kv::following::FollowStep;
-use crate::kv::search::Definition;
-use crate::kv::{
+use crate::redis::find;
+use crate::redis::shard_channels::{channel_name, shard_name};
+use raftkv_kv::entry::op::{Op, Ops, Report, Step};
+use raftkv_kv::etcd::{Touch, TouchKind, is_single_write, touched, touched_by_range};
+use raftkv_kv::following::FollowStep;
+use raftkv_kv::{
     BackupRequest, Command, Databases, EntryKind, IndexChange, Key, KeyAccess, LeaseChange,
     LeaseRequest, Load, LoadStep, MemberRequest, QueuesChange, Range, ReadOp, Request, User,
     UsersChange,
 };
-use crate::protocol::redis::find;
-use crate::protocol::redis::shard_channels::{channel_name, shard_name};
+use raftkv_search::Definition;
 
 /// What a node checks when a request arrives, in every protocol. It goes on to check the keys of leases
 /// ([`super::LeaseUse`]). Three kinds of request need less than [`check_request`] demands.
-pub(crate) fn admit_request(user: &User, request: &Request) -> Result<(), Denial> {
+pub fn admit_request(user: &User, request: &Request) -> Result<(), Denial> {
     admit_request_in(user, request, || used_by_request(request))
 }
 
 /// [`admit_request`], for a request that stands for the same one in other databases.
-pub(crate) fn admit_request_in(
+pub fn admit_request_in(
     user: &User,
     request: &Request,
     databases: impl FnOnce() -> Databases,
@@ -54,7 +54,7 @@ pub(crate) fn admit_request_in(
 
 /// What taking the lock or entering the election `name` needs besides writing the own key: to read the
 /// queue, as clients do that queue by themselves.
-pub(crate) fn check_lock(user: &User, name: &[u8]) -> Result<(), Denial> {
+pub fn check_lock(user: &User, name: &[u8]) -> Result<(), Denial> {
     check_first_database(user)?;
     check_name(user, "range")?;
     check_prefix(user, &[name, b"/"].concat())
@@ -62,7 +62,7 @@ pub(crate) fn check_lock(user: &User, name: &[u8]) -> Result<(), Denial> {
 
 /// What `Proclaim` and `Resign` need. Their transaction compares one key of the queue and writes it, so
 /// whoever may campaign needs neither `EXEC` nor `GET` for it.
-pub(crate) fn check_leader_change(user: &User, txn: &[u8]) -> Result<(), Denial> {
+pub fn check_leader_change(user: &User, txn: &[u8]) -> Result<(), Denial> {
     check_first_database(user)?;
     check_each_touch(txn, |touch| match touch.kind {
         TouchKind::Read if !touch.is_past => {
@@ -122,7 +122,7 @@ fn check_index_change(user: &User, command: &[u8]) -> Result<(), Denial> {
 }
 
 /// A user may index only what it may read. Words that define no index are refused later.
-pub(crate) fn check_definition(user: &User, words: &[&[u8]]) -> Result<(), Denial> {
+pub fn check_definition(user: &User, words: &[&[u8]]) -> Result<(), Denial> {
     let prefixes = Definition::parse(words).map_or_else(|_| Vec::new(), |it| it.prefixes);
     let hidden = prefixes.into_iter().find(|prefix| !user.may_read_prefix(prefix));
     hidden.map_or(Ok(()), |prefix| Err(Denial::Key([&prefix[..], b"*"].concat())))
@@ -296,7 +296,7 @@ fn subject(name: &str, subcommand: &str) -> Subject {
     })
 }
 
-pub(crate) fn check_subcommand(user: &User, name: &str, subcommand: &str) -> Result<(), Denial> {
+pub fn check_subcommand(user: &User, name: &str, subcommand: &str) -> Result<(), Denial> {
     subject(name, subcommand).check(user)
 }
 

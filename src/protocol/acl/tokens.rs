@@ -6,13 +6,13 @@
 //! token alone only lets its holder test guesses, and each costs more than with the hash.
 
 use super::hash_password;
-use crate::kv::{User, Users, hex};
-use crate::util::base64;
+use raftkv_kv::{User, Users, hex};
+use raftkv_util::base64;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hmac;
 
 /// The longest password for which there is a token, in bytes. The token must fit into an HTTP header.
-pub(crate) const TOKEN_PASSWORD_BYTES_MAX: usize = 4 * 1024;
+pub const TOKEN_PASSWORD_BYTES_MAX: usize = 4 * 1024;
 
 /// What is authenticated besides the name: no other HMAC of this program begins so.
 const KEY_MEANING: &str = "raftkv: the key for tokens of ";
@@ -22,7 +22,7 @@ const PADDED_BYTES: usize = 32;
 const PADDING: u8 = 0x80;
 
 /// The token for a password that the caller has verified. `None`: the password is too long.
-pub(crate) fn seal_token(name: &str, user: &User, password: &[u8]) -> Option<String> {
+pub fn seal_token(name: &str, user: &User, password: &[u8]) -> Option<String> {
     let password = if user.needs_no_password() { b"" } else { password };
     if password.len() > TOKEN_PASSWORD_BYTES_MAX {
         return None;
@@ -35,7 +35,7 @@ pub(crate) fn seal_token(name: &str, user: &User, password: &[u8]) -> Option<Str
 }
 
 /// The user whose token that is. The inverse of [`seal_token`].
-pub(crate) fn open_token<'a>(users: &'a Users, token: &'a str) -> Option<(&'a str, &'a User)> {
+pub fn open_token<'a>(users: &'a Users, token: &'a str) -> Option<(&'a str, &'a User)> {
     let (sealed, name) = token.split_once('.')?;
     let user = users.get(name).filter(|user| user.is_on())?;
     let sealed = base64::decode(sealed.as_bytes())?;
@@ -64,8 +64,8 @@ fn nonce() -> Nonce {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{Command, Machine, UsersChange};
-    use crate::raft::{Entry, Payload};
+    use raftkv_kv::{Command, Machine, UsersChange};
+    use raftkv_raft::{Entry, Payload};
 
     fn users(changes: &[(&str, &str)]) -> Users {
         let mut machine = Machine::default();

@@ -13,7 +13,7 @@
 //! Clients of etcd only take a file that ends like version 2.
 
 use super::frame::put_frame;
-use crate::util::codec::{Malformed, Reader, put_u8, put_u64};
+use raftkv_util::codec::{Malformed, Reader, put_u8, put_u64};
 use ring::digest::{Context, SHA256};
 use xxhash_rust::xxh3::Xxh3;
 

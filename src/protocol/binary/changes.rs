@@ -1,9 +1,9 @@
 //! A change stream as payloads of frames: one request, and then replies until the connection ends. A
 //! failure with the same id ends the stream.
 
-use crate::kv::{Change, ChangeRef};
-use crate::raft::Index;
-use crate::util::codec::{
+use raftkv_kv::{Change, ChangeRef};
+use raftkv_raft::Index;
+use raftkv_util::codec::{
     Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u64, read_list,
 };
 

@@ -5,14 +5,14 @@
 
 use super::MessageKind;
 use super::changes::{self, Streamed};
-use crate::kv::{
+use raftkv_kv::{
     Answer, BackupPart, BackupRequest, Command, EntryKind, Failure, FailureCode, Found, LeaderHint,
     LeaseRequest, MemberRequest, Outcome, QueuesChange, ReadOp, Request, USER_NAME_BYTES_MAX,
     read_lease_id,
 };
-use crate::raft::Index;
-use crate::raft::payload::{NAME_BYTES_MAX, read_text};
-use crate::util::codec::{
+use raftkv_raft::Index;
+use raftkv_raft::payload::{NAME_BYTES_MAX, read_text};
+use raftkv_util::codec::{
     Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u16, put_u32, put_u64,
     read_list,
 };

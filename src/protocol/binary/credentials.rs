@@ -11,16 +11,16 @@
 use super::hello::{HelloReply, Refused};
 use super::message::NewerKind;
 use super::proof::{Greetings, NONCE_BYTES};
-use crate::kv::PasswordHash;
-use crate::protocol::acl::hash_password;
-use crate::util::codec::{Malformed, Reader, put_blob, put_list, put_u8, read_list};
+use crate::acl::hash_password;
+use raftkv_kv::PasswordHash;
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_list, put_u8, read_list};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use ring::digest::{Digest, SHA256, digest};
 use ring::hmac;
 use ring::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 
 /// The longest payload between the hellos and the end of the handshake.
-pub(crate) const CREDENTIALS_BYTES_MAX: usize = 8 * 1024;
+pub const CREDENTIALS_BYTES_MAX: usize = 8 * 1024;
 /// The longest password that a node can prove.
 const PROVED_PASSWORD_BYTES_MAX: usize = 1024;
 /// Two of each file with passwords. This also bounds the guesses of one connection.
@@ -31,7 +31,7 @@ const PADDED_BYTES: usize = 128;
 const CREDENTIALS: u8 = NewerKind::Credentials as u8;
 const ACCEPTED: u8 = NewerKind::Accepted as u8;
 
-pub(crate) type PublicKey = [u8; 32];
+pub type PublicKey = [u8; 32];
 
 /// The key pair of this process.
 pub struct ProcessKey(Ed25519KeyPair);
@@ -49,7 +49,7 @@ impl ProcessKey {
 }
 
 /// The key at the end of a `Hello` or a `Welcome`. `encode` writes the fields before it.
-pub(crate) fn appended_key(payload: &[u8], encode: impl FnOnce(&mut Vec<u8>)) -> Option<PublicKey> {
+pub fn appended_key(payload: &[u8], encode: impl FnOnce(&mut Vec<u8>)) -> Option<PublicKey> {
     let mut before = Vec::new();
     encode(&mut before);
     let (key, rest) = payload.get(before.len()..)?.split_first_chunk()?;
@@ -58,14 +58,14 @@ pub(crate) fn appended_key(payload: &[u8], encode: impl FnOnce(&mut Vec<u8>)) ->
 
 /// A handshake between its hellos and its end.
 #[derive(Debug)]
-pub(crate) struct Exchange {
+pub struct Exchange {
     pub greetings: Greetings,
     pub awaits: AwaitedProof,
 }
 
 /// The next message of the other side.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum AwaitedProof {
+pub enum AwaitedProof {
     /// That of the cluster's secret.
     Secret,
     Credentials {
@@ -149,18 +149,18 @@ impl NodeCredentials {
     }
 
     /// Whether the other side of this connection has the private half of the key.
-    pub(crate) fn is_signed_by(&self, greetings: &Greetings, key: &PublicKey) -> bool {
+    pub fn is_signed_by(&self, greetings: &Greetings, key: &PublicKey) -> bool {
         let transcript = transcript(greetings, !greetings.has_dialled);
         UnparsedPublicKey::new(&ED25519, key).verify(transcript.as_ref(), &self.signature).is_ok()
     }
 
     /// Whether the other side knows the password behind one of the hashes.
-    pub(crate) fn has_password(&self, greetings: &Greetings, hashes: &[PasswordHash]) -> bool {
+    pub fn has_password(&self, greetings: &Greetings, hashes: &[PasswordHash]) -> bool {
         self.opens(greetings, hashes, |password, hash| hash_password(password) == *hash)
     }
 
     /// Whether the other side knows one of the hashes. This also holds for a password that was cut.
-    pub(crate) fn has_hash(&self, greetings: &Greetings, hashes: &[PasswordHash]) -> bool {
+    pub fn has_hash(&self, greetings: &Greetings, hashes: &[PasswordHash]) -> bool {
         self.opens(greetings, hashes, |_, _| true)
     }
 

@@ -7,10 +7,10 @@
 use super::MessageKind;
 use super::client::{put_request_body, read_request, request_kind};
 use super::scripts::{NEWER_SCRIPT_CALL, SCRIPT_CALL};
-use crate::kv::Request;
-use crate::node::{Forward, ForwardBody, Submission, TermTag};
-use crate::raft::Bytes;
-use crate::util::codec::{Malformed, Reader, put_u8, put_u64};
+use raftkv_kv::Request;
+use raftkv_node::{Forward, ForwardBody, Submission, TermTag};
+use raftkv_raft::Bytes;
+use raftkv_util::codec::{Malformed, Reader, put_u8, put_u64};
 use std::borrow::Cow;
 
 const REGISTRATION: u8 = 0x3d;

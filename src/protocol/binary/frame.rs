@@ -5,7 +5,7 @@
 //! next frame begins, and the connection is closed. A frame that is only too long is skipped and
 //! answered, and the connection stays open.
 
-use crate::util::codec::{Reader, put_u32};
+use raftkv_util::codec::{Reader, put_u32};
 use std::fmt;
 
 /// The first bytes of a binary connection, in both directions: `R` with its highest bit set, `K`, `V`,
@@ -137,7 +137,7 @@ pub fn put_frame(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
 }
 
 /// Appends the beginning of a frame whose payload is `head` and then `tail`. The caller sends the tail.
-pub(crate) fn put_frame_head(out: &mut Vec<u8>, head: &[u8], tail: &[u8]) {
+pub fn put_frame_head(out: &mut Vec<u8>, head: &[u8], tail: &[u8]) {
     put_u32(out, u32::try_from(head.len() + tail.len()).expect("a payload is shorter than 4 GiB"));
     put_u32(out, crc32c::crc32c_append(crc32c::crc32c(head), tail));
     out.extend_from_slice(head);

@@ -7,13 +7,13 @@
 
 use super::MessageKind;
 use super::proof::{NONCE_BYTES, Nonce};
-use crate::kv::{FLOOR_LEVEL, FeatureLevel, Limits};
-use crate::node::Standing;
-use crate::raft::payload::read_text;
-pub use crate::raft::payload::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX};
-use crate::raft::{Membership, NUMBER_MAX, node_id, number};
-use crate::util::characters::is_harmful;
-use crate::util::codec::{
+use raftkv_kv::{FLOOR_LEVEL, FeatureLevel, Limits};
+use raftkv_raft::Standing;
+use raftkv_raft::payload::read_text;
+pub use raftkv_raft::payload::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX};
+use raftkv_raft::{Membership, NUMBER_MAX, node_id, number};
+use raftkv_util::characters::is_harmful;
+use raftkv_util::codec::{
     Malformed, Reader, put_blob, put_option, put_u8, put_u16, put_u32, put_u64,
 };
 use std::collections::BTreeMap;

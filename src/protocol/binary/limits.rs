@@ -1,7 +1,7 @@
 //! The frame lengths that follow from the limits for keys and values.
 
 use super::frame::SKIP_BYTES_MAX;
-use crate::kv::{Failure, FailureCode, Limits};
+use raftkv_kv::{Failure, FailureCode, Limits};
 
 /// The entries of one AppendEntries, in bytes, without the last one: the entry that reaches this limit
 /// ends the batch.
@@ -24,32 +24,30 @@ pub fn peer_frame_bytes_max(limits: &Limits) -> usize {
     client_frame_bytes_max(limits).saturating_add(PEER_BATCH_BYTES_MAX)
 }
 
-impl Limits {
-    /// Whether a node can run with these limits. The error is for the person who set them.
-    pub fn validate(&self) -> Result<(), String> {
-        let frame = peer_frame_bytes_max(self);
-        if frame <= SKIP_BYTES_MAX {
-            return Ok(());
-        }
-        Err(format!(
-            "keys of {} bytes and values of {} bytes need frames of {frame} bytes between nodes, and \
-             frames end at {SKIP_BYTES_MAX} bytes: lower the limit of values",
-            self.key_bytes_max, self.value_bytes_max
-        ))
+/// Whether a node can run with these limits. The error is for the person who set them.
+pub fn validate_limits(limits: &Limits) -> Result<(), String> {
+    let frame = peer_frame_bytes_max(limits);
+    if frame <= SKIP_BYTES_MAX {
+        return Ok(());
     }
+    Err(format!(
+        "keys of {} bytes and values of {} bytes need frames of {frame} bytes between nodes, and \
+         frames end at {SKIP_BYTES_MAX} bytes: lower the limit of values",
+        limits.key_bytes_max, limits.value_bytes_max
+    ))
+}
 
-    /// The answer to a client's frame that was too long, and was skipped.
-    pub fn frame_too_large(&self, payload_bytes: usize) -> Failure {
-        let limit = client_frame_bytes_max(self);
-        failure(
-            FailureCode::TooLarge,
-            format!(
-                "frame of {payload_bytes} bytes, the limit is {limit}: keys have up to {} bytes, values \
-                 up to {}",
-                self.key_bytes_max, self.value_bytes_max
-            ),
-        )
-    }
+/// The answer to a client's frame that was too long, and was skipped.
+pub fn frame_too_large(limits: &Limits, payload_bytes: usize) -> Failure {
+    let limit = client_frame_bytes_max(limits);
+    failure(
+        FailureCode::TooLarge,
+        format!(
+            "frame of {payload_bytes} bytes, the limit is {limit}: keys have up to {} bytes, values \
+             up to {}",
+            limits.key_bytes_max, limits.value_bytes_max
+        ),
+    )
 }
 
 fn failure(code: FailureCode, message: String) -> Failure {

@@ -7,22 +7,29 @@
 pub mod backup;
 pub mod changes;
 pub mod client;
+#[cfg(feature = "server")]
 pub mod credentials;
+#[cfg(feature = "server")]
 pub mod forward;
 pub mod frame;
 pub mod hello;
 mod limits;
-pub(crate) mod message;
+#[cfg(feature = "server")]
+pub mod message;
+#[cfg(feature = "server")]
 mod notice;
+#[cfg(feature = "server")]
 pub mod peer;
 pub mod proof;
-pub(crate) mod scripts;
+#[cfg(feature = "server")]
+pub mod scripts;
 
 pub use limits::{
-    PEER_BATCH_BYTES_MAX, PEER_FRAME_BYTES_MAX, client_frame_bytes_max, peer_frame_bytes_max,
+    PEER_BATCH_BYTES_MAX, PEER_FRAME_BYTES_MAX, client_frame_bytes_max, frame_too_large,
+    peer_frame_bytes_max, validate_limits,
 };
 
-use crate::util::codec::Malformed;
+use raftkv_util::codec::Malformed;
 
 /// The type of a message: the first byte of its payload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -145,7 +152,7 @@ impl MessageKind {
         BY_BYTE[usize::from(byte)]
     }
 
-    fn read(reader: &mut crate::util::codec::Reader<'_>) -> Result<Self, Malformed> {
+    fn read(reader: &mut raftkv_util::codec::Reader<'_>) -> Result<Self, Malformed> {
         MessageKind::from_u8(reader.u8("message type")?).ok_or(Malformed("message type"))
     }
 }

@@ -2,9 +2,9 @@
 
 use super::MessageKind;
 use super::peer::{micros, number, term_of_message};
-use crate::node::NodeMessage;
-use crate::raft::{LogEnd, Notice, Position, Term};
-use crate::util::codec::{Malformed, Reader, put_u8, put_u64};
+use raftkv_node::NodeMessage;
+use raftkv_raft::{LogEnd, Notice, Position, Term};
+use raftkv_util::codec::{Malformed, Reader, put_u8, put_u64};
 use std::time::Duration;
 
 const SYNCED: u8 = 0;

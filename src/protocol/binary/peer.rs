@@ -7,13 +7,13 @@
 use super::client::{answer_kind, put_answer_body, read_answer};
 use super::hello::{put_standing, read_standing};
 use super::{MessageKind, forward, notice};
-use crate::node::{Applicant, DiskSpace, NodeMessage};
-use crate::raft::payload::{
+use raftkv_node::{Applicant, DiskSpace, NodeMessage};
+use raftkv_raft::payload::{
     ADDRESS_BYTES_MAX, NAME_BYTES_MAX, put_membership, put_payload, read_membership, read_payload,
     read_text,
 };
-use crate::raft::{AppendOutcome, Bytes, Entry, INDEX_MAX, Index, Message, Payload, Term};
-use crate::util::codec::{
+use raftkv_raft::{AppendOutcome, Bytes, Entry, INDEX_MAX, Index, Message, Payload, Term};
+use raftkv_util::codec::{
     Malformed, Reader, put_blob, put_bool, put_sized, put_u8, put_u16, put_u32, put_u64,
 };
 use std::rc::Rc;
@@ -259,7 +259,7 @@ fn put_vote(out: &mut Vec<u8>, kind: MessageKind, term: Term, granted: bool) {
 /// For entries that end with a command of at least `bytes_min`: the encoding up to that command, and the
 /// command, which is all the rest.
 #[inline]
-pub(crate) fn split_long_command(message: &Message, bytes_min: usize) -> Option<(Vec<u8>, Bytes)> {
+pub fn split_long_command(message: &Message, bytes_min: usize) -> Option<(Vec<u8>, Bytes)> {
     let Message::AppendEntries { entries, .. } = message else { return None };
     let Payload::Command(command) = &entries.last()?.payload else { return None };
     if command.len() < bytes_min {

@@ -9,7 +9,7 @@
 //! connection over.
 
 use super::MessageKind;
-use crate::util::codec::{Malformed, Reader, put_blob, put_u8};
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_u8};
 use ring::hmac;
 
 pub const NONCE_BYTES: usize = 32;

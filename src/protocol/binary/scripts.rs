@@ -4,12 +4,12 @@
 //! The call travels as the command of a write, and the answer as the outcome of a transaction. So
 //! scripts share the timeouts, retries and flow control of forwarded writes.
 
-use crate::kv::redis::{Db, put_db, read_db};
-use crate::kv::{Found, Outcome, RequestId, StepOutcome, Value};
-use crate::protocol::acl::Denial;
-use crate::protocol::redis::resp::Version;
-use crate::raft::Index;
-use crate::util::codec::{
+use crate::acl::Denial;
+use crate::redis::resp::Version;
+use raftkv_kv::redis::{Db, put_db, read_db};
+use raftkv_kv::{Found, Outcome, RequestId, StepOutcome, Value};
+use raftkv_raft::Index;
+use raftkv_util::codec::{
     Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u64, read_list,
 };
 
@@ -20,7 +20,7 @@ pub(super) const SCRIPT_CALL: u8 = 0x3f;
 pub(super) const NEWER_SCRIPT_CALL: u8 = 0x3e;
 
 /// The outcome of a call without a text, if the node does not know the hash. Nothing was done.
-pub(crate) const UNKNOWN_SCRIPT: Outcome = Outcome::Transaction(None);
+pub const UNKNOWN_SCRIPT: Outcome = Outcome::Transaction(None);
 
 const ANONYMOUS: u8 = 0;
 const USER: u8 = 1;
@@ -46,7 +46,7 @@ const WANTS_COMMANDS: u8 = 4;
 
 /// What the client's node wants to know besides the reply.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct WantedNotes {
+pub struct WantedNotes {
     /// [`Notes::reads`] and [`Notes::has_entry`], for a client that caches keys.
     pub reads: bool,
     /// [`Notes::monitor_lines`]
@@ -55,7 +55,7 @@ pub(crate) struct WantedNotes {
 
 /// What a script has done besides its reply.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Notes {
+pub struct Notes {
     /// For `ACL LOG`.
     pub denials: Vec<Denial>,
     pub reads: Vec<KeyRead>,
@@ -66,7 +66,7 @@ pub(crate) struct Notes {
 
 /// A key that a script has read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct KeyRead {
+pub struct KeyRead {
     pub db: Db,
     /// The revision of its last change before the script; 0 if it did not exist.
     pub version: Index,
@@ -75,7 +75,7 @@ pub(crate) struct KeyRead {
 
 /// Whose permissions apply to the commands of a script.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Caller {
+pub enum Caller {
     /// Those of `default`, as long as that needs no password.
     Anonymous,
     /// A user that was deleted and created again is another one.
@@ -85,7 +85,7 @@ pub(crate) enum Caller {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Call<'a> {
+pub struct Call<'a> {
     /// Earlier scripts of its connection have no answer yet.
     pub is_pipelined: bool,
     /// The form of the reply.
@@ -94,12 +94,12 @@ pub(crate) struct Call<'a> {
     pub request: Option<RequestId>,
     pub caller: Caller,
     pub body: Body<'a>,
-    /// If the only key of the script may be a protected queue: [`crate::kv::Holder::to_bytes`].
+    /// If the only key of the script may be a protected queue: [`raftkv_kv::Holder::to_bytes`].
     pub holder: Option<[u8; 32]>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Body<'a> {
+pub enum Body<'a> {
     Script(Eval<'a>),
     /// A transaction with scripts. Its reply is an encoded [`Outcome`], as if it had been one entry.
     Transaction {
@@ -109,9 +109,9 @@ pub(crate) enum Body<'a> {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Part<'a> {
+pub enum Part<'a> {
     Script(Eval<'a>),
-    /// An encoded [`crate::kv::TransactionStep`].
+    /// An encoded [`raftkv_kv::TransactionStep`].
     Step(&'a [u8]),
     /// It has no outcome.
     Publish {
@@ -122,7 +122,7 @@ pub(crate) enum Part<'a> {
 
 /// One script with its arguments.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Eval<'a> {
+pub struct Eval<'a> {
     pub db: Db,
     pub may_write: bool,
     /// The SHA-1 of the text, in hexadecimal digits.
@@ -320,7 +320,7 @@ fn read_caller(reader: &mut Reader<'_>) -> Result<Caller, Malformed> {
 }
 
 /// The outcome of a call: the reply in RESP, and a value for each note.
-pub(crate) fn to_outcome(reply: Vec<u8>, notes: &Notes) -> Outcome {
+pub fn to_outcome(reply: Vec<u8>, notes: &Notes) -> Outcome {
     let mut values = vec![Some(reply.into())];
     let mut add = |parts: &[&[u8]]| values.push(Some(parts.concat().into()));
     for denial in &notes.denials {
@@ -331,7 +331,7 @@ pub(crate) fn to_outcome(reply: Vec<u8>, notes: &Notes) -> Outcome {
         }
     }
     for KeyRead { db, version, key } in &notes.reads {
-        add(&[&[KEY_READ], &crate::kv::redis::with_db(*db, b""), &version.to_be_bytes(), key]);
+        add(&[&[KEY_READ], &raftkv_kv::redis::with_db(*db, b""), &version.to_be_bytes(), key]);
     }
     if notes.has_entry {
         add(&[&[HAS_ENTRY]]);
@@ -343,7 +343,7 @@ pub(crate) fn to_outcome(reply: Vec<u8>, notes: &Notes) -> Outcome {
 }
 
 /// The reverse of [`to_outcome`].
-pub(crate) fn from_outcome(outcome: &Outcome) -> Option<(&Value, Notes)> {
+pub fn from_outcome(outcome: &Outcome) -> Option<(&Value, Notes)> {
     let Outcome::Transaction(Some(steps)) = outcome else { return None };
     let [StepOutcome::Found(Found::Values(values))] = &steps[..] else { return None };
     let ((reply, values), mut notes) = (values.split_first()?, Notes::default());

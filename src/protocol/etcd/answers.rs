@@ -2,7 +2,7 @@
 //! ([`super::put_header`]). Where none is named here, the header is the whole answer.
 
 use super::requests::LeaderKey;
-use crate::util::protobuf::{put_bytes, put_message, put_nested, put_number};
+use raftkv_util::protobuf::{put_bytes, put_message, put_nested, put_number};
 
 /// The ID of a watch that could not begin. An answer to a request for progress has it, too: it tells how
 /// far all watches of the stream are.

@@ -5,13 +5,13 @@
 
 use super::requests::Plain;
 use super::{Method, RpcStatus, status_of_users};
-use crate::kv::{
+use crate::acl::{PASSWORD_CHARS_MIN, hash_password};
+use raftkv_kv::{
     AuthAction, AuthChange, Command, DEFAULT_USER, KeyAccess, Permission, UserError, Users,
     UsersChange, hex, is_user_name,
 };
-use crate::protocol::acl::{PASSWORD_CHARS_MIN, hash_password};
-use crate::util::codec::Malformed;
-use crate::util::protobuf::put_message;
+use raftkv_util::codec::Malformed;
+use raftkv_util::protobuf::put_message;
 
 /// The command for the log, with a hash in place of a password. `None`: the call changes nothing.
 pub fn change(method: Method, request: &[u8]) -> Result<Option<Vec<u8>>, RpcStatus> {
@@ -67,7 +67,7 @@ fn check_name(action: AuthAction, name: &str) -> Result<(), RpcStatus> {
 }
 
 /// Whether the call gives a user a password that deserves a warning.
-pub(crate) fn sets_short_password(method: Method, request: &[u8]) -> bool {
+pub fn sets_short_password(method: Method, request: &[u8]) -> bool {
     let is_short = |fields: Plain<'_>| (1..PASSWORD_CHARS_MIN).contains(&fields.bytes[2].len());
     matches!(method, Method::UserAdd | Method::UserChangePassword)
         && Plain::read(request).is_ok_and(is_short)

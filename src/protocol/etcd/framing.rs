@@ -29,7 +29,7 @@ pub fn next_message(body: &[u8], bytes_max: usize) -> Result<Option<(&[u8], usiz
 }
 
 /// How many bytes the first message of a body takes with its frame, once its prefix is here.
-pub(crate) fn framed_bytes(body: &[u8]) -> Option<usize> {
+pub fn framed_bytes(body: &[u8]) -> Option<usize> {
     let [_, length @ ..] = *body.first_chunk::<PREFIX_BYTES>()?;
     Some(PREFIX_BYTES + u32::from_be_bytes(length) as usize)
 }

@@ -1,7 +1,7 @@
 //! Every answer begins with a header: who answered, and at which revision. The store only knows the
 //! revision, so the node completes it.
 
-use crate::util::protobuf::{FieldValue, Fields, put_message, put_number};
+use raftkv_util::protobuf::{FieldValue, Fields, put_message, put_number};
 
 /// Fields of `ResponseHeader`, and where an answer has it.
 const HEADER: u64 = 1;
@@ -43,7 +43,7 @@ pub fn revision_in(answer: &[u8]) -> u64 {
 }
 
 /// The same answer with another header.
-pub(crate) fn with_revision(answer: &[u8], responder: &Responder, revision: u64) -> Vec<u8> {
+pub fn with_revision(answer: &[u8], responder: &Responder, revision: u64) -> Vec<u8> {
     let mut out = Vec::new();
     put_header(&mut out, responder, revision);
     out.extend_from_slice(split_header(answer).1);

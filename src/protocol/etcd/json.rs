@@ -5,10 +5,10 @@
 //! number of an enum. Unknown fields are skipped.
 
 use super::schema::{Schema, SchemaField, ValueKind};
-use crate::util::base64;
-use crate::util::codec::Malformed;
-use crate::util::json::{Json, JsonValue};
-use crate::util::protobuf::{FieldValue, Fields, put_message, put_varint};
+use raftkv_util::base64;
+use raftkv_util::codec::Malformed;
+use raftkv_util::json::{Json, JsonValue};
+use raftkv_util::protobuf::{FieldValue, Fields, put_message, put_varint};
 
 /// The deepest nesting of messages in a request. A transaction in a transaction is two levels deeper.
 const JSON_NESTING_MAX: usize = 32;

@@ -1,10 +1,10 @@
 //! Finds where each message ends in a stream of JSON objects. A parser could tell that too, but it would
 //! read a message from its start again whenever a piece arrives.
 
-use crate::util::codec::Malformed;
+use raftkv_util::codec::Malformed;
 
 #[derive(Debug, Default)]
-pub(crate) struct JsonSplitter {
+pub struct JsonSplitter {
     /// Objects that are open. 0 between two messages.
     depth: usize,
     is_in_string: bool,
@@ -14,7 +14,7 @@ pub(crate) struct JsonSplitter {
 impl JsonSplitter {
     /// Reads on. Returns how many of these bytes complete a message, or `None` if it needs them all and
     /// more. The message may still be invalid.
-    pub(crate) fn end_in(&mut self, bytes: &[u8]) -> Result<Option<usize>, Malformed> {
+    pub fn end_in(&mut self, bytes: &[u8]) -> Result<Option<usize>, Malformed> {
         for (at, byte) in bytes.iter().enumerate() {
             match byte {
                 _ if self.is_escaped => self.is_escaped = false,
@@ -35,7 +35,7 @@ impl JsonSplitter {
         Ok(None)
     }
 
-    pub(crate) fn is_between_messages(&self) -> bool {
+    pub fn is_between_messages(&self) -> bool {
         self.depth == 0
     }
 }

@@ -5,14 +5,14 @@
 
 use super::schema::{Schema, ValueKind};
 use super::to_json;
-use crate::util::base64;
-use crate::util::codec::Malformed;
-use crate::util::protobuf::field_head;
+use raftkv_util::base64;
+use raftkv_util::codec::Malformed;
+use raftkv_util::protobuf::field_head;
 
 /// A longer field is converted in pieces.
 const WHOLE_FIELD_BYTES_MAX: u64 = 16 * 1024;
 
-pub(crate) struct JsonStream {
+pub struct JsonStream {
     /// The messages that have begun and not ended, the outermost first.
     open: Vec<Object>,
     /// What is still to come of a long field of bytes.
@@ -117,8 +117,8 @@ impl JsonStream {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::etcd::Method;
-    use crate::util::protobuf::{put_bytes, put_message, put_nested, put_number};
+    use crate::etcd::Method;
+    use raftkv_util::protobuf::{put_bytes, put_message, put_nested, put_number};
 
     #[test]
     fn a_message_in_pieces_gives_the_same_json_as_a_whole_one() {

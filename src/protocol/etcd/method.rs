@@ -137,12 +137,12 @@ impl Method {
         (package == row.0.package()).then_some(row.0)
     }
 
-    pub(crate) fn all() -> impl Iterator<Item = Method> {
+    pub fn all() -> impl Iterator<Item = Method> {
         METHODS.iter().map(|row| row.0)
     }
 
     /// The package of its service in protobuf.
-    pub(crate) fn package(self) -> &'static str {
+    pub fn package(self) -> &'static str {
         match self {
             Method::Lock | Method::Unlock => "v3lockpb",
             _ if self.name().starts_with("Election/") => "v3electionpb",
@@ -151,7 +151,7 @@ impl Method {
     }
 
     /// Such as `KV/Range`.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         METHODS[self as usize].1
     }
 

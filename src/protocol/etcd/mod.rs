@@ -13,6 +13,7 @@
 //! - [`RpcStatus`]: how a call ends
 
 pub mod answers;
+#[cfg(feature = "server")]
 pub mod auth;
 mod framing;
 mod header;
@@ -20,23 +21,23 @@ mod json;
 mod json_splitter;
 mod json_stream;
 mod method;
-pub(crate) mod queue;
+pub mod queue;
 pub mod requests;
 mod schema;
 mod status;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use framing::framed_bytes;
+pub use framing::framed_bytes;
 pub use framing::{message_prefix, next_message, timeout};
-pub(crate) use header::with_revision;
+pub use header::with_revision;
 pub use header::{
     Responder, number_in, only_response, put_header, revision_in, txn_of_delete, txn_of_put,
     with_origin,
 };
 pub use json::{from_json, to_json};
-pub(crate) use json_splitter::JsonSplitter;
-pub(crate) use json_stream::JsonStream;
+pub use json_splitter::JsonSplitter;
+pub use json_stream::JsonStream;
 pub use method::Method;
 pub use schema::Schema;
 pub use status::{

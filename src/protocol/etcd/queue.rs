@@ -9,9 +9,9 @@
 //! The functions here build `RangeRequest`s about a queue and interpret the responses.
 
 use super::number_in;
-use crate::kv::LeaseId;
-use crate::raft::Index;
-use crate::util::protobuf::{Fields, put_bytes, put_number};
+use raftkv_kv::LeaseId;
+use raftkv_raft::Index;
+use raftkv_util::protobuf::{Fields, put_bytes, put_number};
 
 /// Fields of `RangeRequest`.
 const KEY: u64 = 1;
@@ -28,7 +28,7 @@ const BY_CREATE_REVISION: u64 = 2;
 
 /// A key in a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct QueueEntry<'a> {
+pub struct QueueEntry<'a> {
     pub key: &'a [u8],
     pub value: &'a [u8],
     pub created: Index,
@@ -39,7 +39,7 @@ pub(crate) struct QueueEntry<'a> {
 
 /// Where a candidate stands.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum QueuePosition {
+pub enum QueuePosition {
     /// It holds the lock.
     First,
     /// It waits for this key.
@@ -49,16 +49,16 @@ pub(crate) enum QueuePosition {
 }
 
 /// What all keys of the queue begin with.
-pub(crate) fn prefix(name: &[u8]) -> Vec<u8> {
+pub fn prefix(name: &[u8]) -> Vec<u8> {
     [name, b"/"].concat()
 }
 
 /// The first key after the queue: `0` is the character after `/`.
-pub(crate) fn end(name: &[u8]) -> Vec<u8> {
+pub fn end(name: &[u8]) -> Vec<u8> {
     [name, b"0"].concat()
 }
 
-pub(crate) fn key(name: &[u8], lease: LeaseId) -> Vec<u8> {
+pub fn key(name: &[u8], lease: LeaseId) -> Vec<u8> {
     // As Go writes a signed number.
     let (sign, digits) = (if (lease as i64) < 0 { "-" } else { "" }, (lease as i64).unsigned_abs());
     [name, format!("/{sign}{digits:x}").as_bytes()].concat()
@@ -85,27 +85,27 @@ fn keys_only(mut range: Vec<u8>) -> Vec<u8> {
 }
 
 /// Asks for the holder with its value.
-pub(crate) fn holder(name: &[u8]) -> Vec<u8> {
+pub fn holder(name: &[u8]) -> Vec<u8> {
     by_creation(name, ASCENDING, 1)
 }
 
 /// Asks for the holder without its value.
-pub(crate) fn holder_key(name: &[u8]) -> Vec<u8> {
+pub fn holder_key(name: &[u8]) -> Vec<u8> {
     keys_only(holder(name))
 }
 
 /// Asks for the revisions of one key.
-pub(crate) fn one_key(key: &[u8]) -> Vec<u8> {
+pub fn one_key(key: &[u8]) -> Vec<u8> {
     keys_only(range(key, b"", 1))
 }
 
 /// Asks for `limit` candidates from the key `start` on, in the order of their keys.
-pub(crate) fn page(name: &[u8], start: &[u8], limit: u64) -> Vec<u8> {
+pub fn page(name: &[u8], start: &[u8], limit: u64) -> Vec<u8> {
     keys_only(range(start, &end(name), limit))
 }
 
 /// Asks for the key that was created at this revision and for the one ahead of it, for [`position`].
-pub(crate) fn up_to(name: &[u8], created: Index) -> Vec<u8> {
+pub fn up_to(name: &[u8], created: Index) -> Vec<u8> {
     let mut range = keys_only(by_creation(name, DESCENDING, 2));
     put_number(&mut range, MAX_CREATE_REVISION, created);
     range
@@ -113,7 +113,7 @@ pub(crate) fn up_to(name: &[u8], created: Index) -> Vec<u8> {
 
 /// `newest_first` has the keys and creation revisions of the candidates that were created no later than
 /// the one in question.
-pub(crate) fn position<'a>(
+pub fn position<'a>(
     (key, created): (&[u8], Index),
     mut newest_first: impl Iterator<Item = (&'a [u8], Index)>,
 ) -> QueuePosition {
@@ -124,7 +124,7 @@ pub(crate) fn position<'a>(
 }
 
 /// The keys of a `RangeResponse`.
-pub(crate) fn entries(response: &[u8]) -> impl Iterator<Item = QueueEntry<'_>> {
+pub fn entries(response: &[u8]) -> impl Iterator<Item = QueueEntry<'_>> {
     parts(response, 2).map(|pair| QueueEntry {
         key: parts(pair, 1).next().unwrap_or_default(),
         value: parts(pair, 5).next().unwrap_or_default(),
@@ -135,12 +135,12 @@ pub(crate) fn entries(response: &[u8]) -> impl Iterator<Item = QueueEntry<'_>> {
 }
 
 /// Whether a `RangeResponse` left keys out.
-pub(crate) fn has_more(response: &[u8]) -> bool {
+pub fn has_more(response: &[u8]) -> bool {
     number_in(response, 3) != 0
 }
 
 /// All fields of a message that have this number.
-pub(crate) fn parts(message: &[u8], wanted: u64) -> impl Iterator<Item = &[u8]> {
+pub fn parts(message: &[u8], wanted: u64) -> impl Iterator<Item = &[u8]> {
     let fields = Fields::new(message).flatten();
     fields.filter_map(move |(number, value)| value.bytes().ok().filter(|_| number == wanted))
 }

@@ -1,8 +1,8 @@
 //! Requests that the node answers itself. The store reads its own.
 
 use super::status::RpcStatus;
-use crate::util::codec::Malformed;
-use crate::util::protobuf::{FieldValue, Fields};
+use raftkv_util::codec::Malformed;
+use raftkv_util::protobuf::{FieldValue, Fields};
 
 /// No field of these requests has a higher number than this.
 const HIGHEST_FIELD: usize = 8;

@@ -12,10 +12,10 @@
 //! So no write whose outcome is unknown may end with one of the first two, also when its `grpc-timeout`
 //! has passed: the client's own clock may be a little behind.
 
-use crate::kv::{Cause, EtcdError, Failure, FailureCode, UserError};
-use crate::raft::ChangeError;
-use crate::util::codec::Malformed;
-use crate::util::json::Object;
+use raftkv_kv::{Cause, EtcdError, Failure, FailureCode, UserError};
+use raftkv_raft::ChangeError;
+use raftkv_util::codec::Malformed;
+use raftkv_util::json::Object;
 use std::borrow::Cow;
 use std::fmt::{self, Write};
 
@@ -68,12 +68,11 @@ impl RpcStatus {
     pub const NO_LEADER: Self = known(Code::Unavailable, "etcdserver: no leader");
     /// For streams at a node that has just started. clientv3 resumes them, at another node if it knows
     /// one. After [`Self::NO_LEADER`] it would not, and Kubernetes would list all keys again.
-    pub(crate) const CATCHING_UP: Self =
+    pub const CATCHING_UP: Self =
         known(Code::Unavailable, "raftkv: this node is catching up; not done, try again");
     pub const TIMED_OUT: Self = known(Code::Unavailable, "etcdserver: request timed out");
     /// Only for calls that may be repeated.
-    pub(crate) const DEADLINE_EXCEEDED: Self =
-        known(Code::DeadlineExceeded, "context deadline exceeded");
+    pub const DEADLINE_EXCEEDED: Self = known(Code::DeadlineExceeded, "context deadline exceeded");
     pub const STOPPED: Self = known(Code::Unavailable, "etcdserver: server stopped");
     pub const TOO_LARGE: Self = known(Code::InvalidArgument, "etcdserver: request is too large");
     pub const TOO_MANY_REQUESTS: Self =
@@ -150,12 +149,12 @@ impl RpcStatus {
         Self { code: Code::InvalidArgument, message: message.into() }
     }
 
-    pub(crate) fn forbidden(message: &'static str) -> Self {
+    pub fn forbidden(message: &'static str) -> Self {
         known(Code::PermissionDenied, message)
     }
 
     /// The client has broken the rules of gRPC, for which its specification has this code.
-    pub(crate) fn against_protocol(what: &str) -> Self {
+    pub fn against_protocol(what: &str) -> Self {
         Self { code: Code::Internal, message: format!("{what}: not done").into() }
     }
 

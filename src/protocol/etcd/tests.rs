@@ -204,8 +204,8 @@ fn nested_answer(levels: usize, header: &str, innermost: &str) -> Vec<u8> {
     let mut answer = bytes(innermost);
     for _ in 0..levels {
         let (mut operation, mut txn) = (Vec::new(), bytes(header));
-        crate::util::protobuf::put_message(&mut operation, 4, &answer);
-        crate::util::protobuf::put_message(&mut txn, 3, &operation);
+        raftkv_util::protobuf::put_message(&mut operation, 4, &answer);
+        raftkv_util::protobuf::put_message(&mut txn, 3, &operation);
         answer = txn;
     }
     answer

@@ -5,7 +5,7 @@ use super::{HEAD_BYTES_MAX, Status};
 
 /// What comes next in a body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum BodyReader {
+pub enum BodyReader {
     /// So many bytes, and then the end. The body is complete at 0.
     Rest(usize),
     ChunkSize,
@@ -16,13 +16,13 @@ pub(crate) enum BodyReader {
 }
 
 impl BodyReader {
-    pub(crate) fn is_done(self) -> bool {
+    pub fn is_done(self) -> bool {
         self == BodyReader::Rest(0)
     }
 
     /// The bytes of the body that stand at the front of `unread`. If there are none, call
     /// [`BodyReader::skip_framing`].
-    pub(crate) fn data(self, unread: &[u8]) -> &[u8] {
+    pub fn data(self, unread: &[u8]) -> &[u8] {
         match self {
             BodyReader::Rest(left) | BodyReader::Chunk(left) => &unread[..left.min(unread.len())],
             BodyReader::ChunkSize | BodyReader::Trailers(_) => &[],
@@ -30,14 +30,14 @@ impl BodyReader {
     }
 
     /// The caller has used the first `bytes` of [`BodyReader::data`].
-    pub(crate) fn advance(&mut self, bytes: usize) {
+    pub fn advance(&mut self, bytes: usize) {
         if let BodyReader::Rest(left) | BodyReader::Chunk(left) = self {
             *left -= bytes;
         }
     }
 
     /// Reads one line between the chunks, and returns its length. `None`: more bytes have to come.
-    pub(crate) fn skip_framing(&mut self, unread: &[u8]) -> Result<Option<usize>, Status> {
+    pub fn skip_framing(&mut self, unread: &[u8]) -> Result<Option<usize>, Status> {
         let window = &unread[..unread.len().min(HEAD_BYTES_MAX)];
         let Some(end) = window.iter().position(|byte| *byte == b'\n') else {
             return if window.len() < HEAD_BYTES_MAX { Ok(None) } else { Err(Status::BadRequest) };

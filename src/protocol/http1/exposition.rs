@@ -112,7 +112,7 @@ impl Exposition {
     }
 
     /// The samples of one histogram, after [`Exposition::head`].
-    pub(crate) fn buckets(&mut self, name: &str, labels: &[(&str, &str)], buckets: Buckets<'_>) {
+    pub fn buckets(&mut self, name: &str, labels: &[(&str, &str)], buckets: Buckets<'_>) {
         let bucket = format!("{name}_bucket");
         let mut below = 0;
         for (bound, count) in buckets.bounds.iter().zip(buckets.counts) {
@@ -134,12 +134,12 @@ impl Exposition {
     }
 
     /// Begins a metric whose samples follow one by one.
-    pub(crate) fn head(&mut self, name: &str, help: &str, kind: &str) {
+    pub fn head(&mut self, name: &str, help: &str, kind: &str) {
         let help = help.replace('\\', "\\\\").replace('\n', "\\n");
         let _ = writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}");
     }
 
-    pub(crate) fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: &dyn Display) {
+    pub fn sample(&mut self, name: &str, labels: &[(&str, &str)], value: &dyn Display) {
         self.text.push_str(name);
         for (at, (label, of)) in labels.iter().enumerate() {
             let before = if at == 0 { '{' } else { ',' };

@@ -16,9 +16,9 @@ pub const BYTES: [Decimal; BUCKETS] = powers_of_two(64);
 
 /// The buckets of etcd's histograms. Its alerts interpolate between them, and sums over a mixed fleet
 /// need equal bounds.
-pub(crate) const ETCD_DISK_SECONDS: [Decimal; 14] = doubling_micros(1000);
-pub(crate) const ETCD_ROUND_TRIP_SECONDS: [Decimal; 16] = doubling_micros(100);
-pub(crate) const GRPC_SECONDS: [Decimal; 11] = micros([
+pub const ETCD_DISK_SECONDS: [Decimal; 14] = doubling_micros(1000);
+pub const ETCD_ROUND_TRIP_SECONDS: [Decimal; 16] = doubling_micros(100);
+pub const GRPC_SECONDS: [Decimal; 11] = micros([
     5000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000,
     10_000_000,
 ]);
@@ -68,7 +68,7 @@ impl Histogram {
     }
 
     /// A histogram with up to [`BUCKETS`] bounds.
-    pub(crate) const fn with_bounds(bounds: &'static [Decimal]) -> Self {
+    pub const fn with_bounds(bounds: &'static [Decimal]) -> Self {
         assert!(bounds.len() <= BUCKETS);
         Histogram { bounds, counts: [0; BUCKETS], count: 0, sum: Decimal::whole(0) }
     }
@@ -78,7 +78,7 @@ impl Histogram {
     }
 
     #[inline]
-    pub(crate) fn observe_times(&mut self, value: Decimal, count: u32) {
+    pub fn observe_times(&mut self, value: Decimal, count: u32) {
         if let Some(at) = self.bounds.iter().position(|bound| value <= *bound) {
             self.counts[at] += u64::from(count);
         }

@@ -9,11 +9,11 @@ mod body;
 pub mod exposition;
 pub mod histogram;
 
-pub(crate) use body::BodyReader;
+pub use body::BodyReader;
 
 use super::acl::{Credentials, PASSWORD_CHARS_MIN};
-use crate::kv::DEFAULT_USER;
-use crate::util::base64;
+use raftkv_kv::DEFAULT_USER;
+use raftkv_util::base64;
 use std::borrow::Cow;
 use std::fmt::Write;
 
@@ -54,15 +54,15 @@ pub struct HttpRequest {
 
 /// A request with the headers that only calls of etcd's gateway use.
 #[derive(Debug)]
-pub(crate) struct RequestHead {
-    pub(crate) request: HttpRequest,
+pub struct RequestHead {
+    pub request: HttpRequest,
     /// Its body comes in chunks, and has no length.
-    pub(crate) is_chunked: bool,
+    pub is_chunked: bool,
     /// Its client can read an answer in chunks, which HTTP/1.0 does not have.
-    pub(crate) reads_chunks: bool,
-    pub(crate) grpc_timeout: Option<String>,
+    pub reads_chunks: bool,
+    pub grpc_timeout: Option<String>,
     /// `Grpc-Metadata-Hasleader`
-    pub(crate) needs_leader: bool,
+    pub needs_leader: bool,
     /// The length of a body that nobody reads.
     skipped_bytes: usize,
 }
@@ -325,7 +325,7 @@ pub fn next_request(inbox: &[u8]) -> HttpStep {
 }
 
 /// The head at the front of `inbox`, and its length. `None`: more bytes have to come.
-pub(crate) fn next_head(inbox: &[u8]) -> Result<Option<(RequestHead, usize)>, Status> {
+pub fn next_head(inbox: &[u8]) -> Result<Option<(RequestHead, usize)>, Status> {
     let window = &inbox[..inbox.len().min(HEAD_BYTES_MAX)];
     let Some(end) = head_end(window) else {
         let line = window.trim_ascii_start();

@@ -13,7 +13,7 @@ use super::{HEADERS_BYTES_MAX, PREFACE, StreamId};
 const WINDOW_BYTES: u32 = 1 << 30;
 
 #[derive(Debug, Default)]
-pub(crate) struct Http2Response {
+pub struct Http2Response {
     /// Headers and trailers.
     pub fields: Vec<(String, String)>,
     pub body: Vec<u8>,
@@ -26,7 +26,7 @@ impl Http2Response {
     }
 }
 
-pub(crate) struct Http2Client {
+pub struct Http2Client {
     decoder: HpackDecoder,
     stream: StreamId,
     /// A field block that more frames follow, and whether it ends the response.

@@ -6,7 +6,7 @@
 //! guessed from lengths.
 
 use super::{HEADER_TABLE_BYTES_MAX, HEADERS_BYTES_MAX, huffman};
-use crate::util::codec::Malformed;
+use raftkv_util::codec::Malformed;
 use std::borrow::Cow;
 use std::collections::VecDeque;
 

@@ -3,7 +3,7 @@
 //! The code is canonical: sorted by length, and then by symbol, the codes count upwards. So the order
 //! of the symbols and the number of codes of each length say everything.
 
-use crate::util::codec::Malformed;
+use raftkv_util::codec::Malformed;
 
 /// Codes of 1 bit, of 2 bits, and so on. The last one is that of `EOS`, which may not occur.
 const COUNTS: [u32; 30] = [

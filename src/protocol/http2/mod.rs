@@ -26,7 +26,7 @@ mod sending;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use client::{Http2Client, Http2Response};
+pub use client::{Http2Client, Http2Response};
 pub use frame::Http2Error;
 pub use request::RequestHead;
 
@@ -65,7 +65,7 @@ pub const UNSENT_BYTES_MAX: usize = 128 * 1024 * 1024;
 const WINDOW_BYTES: u32 = 1024 * 1024;
 
 /// The same on each stream. It bounds what a message takes while it waits for memory.
-pub(crate) const STREAM_WINDOW_BYTES: u32 = 32 * 1024;
+pub const STREAM_WINDOW_BYTES: u32 = 32 * 1024;
 
 /// The memory of an open stream without its response, with its places in the maps.
 const STREAM_BYTES: usize = size_of::<Http2Stream>() + 64;
@@ -248,7 +248,7 @@ impl Http2 {
     }
 
     /// The memory of this connection without the bodies of its responses, in bytes.
-    pub(crate) fn allocated_bytes(&self) -> usize {
+    pub fn allocated_bytes(&self) -> usize {
         let block = self.block.as_ref().map_or(0, FieldBlock::allocated_bytes);
         let closed = self.closed.capacity() * size_of::<ClosedStream>();
         let streams = self.streams.len() * STREAM_BYTES;
@@ -256,7 +256,7 @@ impl Http2 {
     }
 
     /// At least one second has passed since the last call.
-    pub(crate) fn pass_seconds(&mut self, seconds: usize) {
+    pub fn pass_seconds(&mut self, seconds: usize) {
         self.resets = self.resets.saturating_sub(seconds.saturating_mul(RESETS_PER_SECOND));
         self.settled = self.newest;
     }

@@ -57,14 +57,14 @@ impl Http2Stream {
 
 impl Http2 {
     /// The window of this stream is not renewed until [`Http2::widen_window`].
-    pub(crate) fn hold_window(&mut self, stream: StreamId) {
+    pub fn hold_window(&mut self, stream: StreamId) {
         if let Some(open) = self.streams.get_mut(&stream) {
             open.is_held = true;
         }
     }
 
     /// Lets the client send `bytes` more on this stream. Then its window renews itself again.
-    pub(crate) fn widen_window(&mut self, stream: StreamId, bytes: usize, out: &mut Vec<u8>) {
+    pub fn widen_window(&mut self, stream: StreamId, bytes: usize, out: &mut Vec<u8>) {
         let Some(open) = self.streams.get_mut(&stream) else { return };
         put_number(out, frame::WINDOW_UPDATE, stream, bytes as u32);
         open.received -= bytes as i64;

@@ -1,6 +1,6 @@
 //! From the fields of a request to its head (RFC 9113, sections 8.2 and 8.3).
 
-use crate::util::codec::Malformed;
+use raftkv_util::codec::Malformed;
 
 /// What a client asks for. Its fields have [`HEADERS_BYTES_MAX`](super::HEADERS_BYTES_MAX) together.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -193,7 +193,7 @@ impl Http2 {
     }
 
     /// How many more bytes of a body the client's windows would take now.
-    pub(crate) fn room_of(&self, stream: StreamId) -> usize {
+    pub fn room_of(&self, stream: StreamId) -> usize {
         let Some(open) = self.streams.get(&stream) else { return 0 };
         let window = self.window.min(self.initial_window + open.window).max(0) as usize;
         window.saturating_sub(open.unsent)

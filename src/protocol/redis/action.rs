@@ -7,11 +7,11 @@ use super::{
     IndexCommand, PubSubQuery, RaftQuery, ScriptCall, ScriptQuery, SentinelQuery, Setting, Shape,
     SlowLogQuery, Subscribe, TrackingOptions,
 };
-use crate::kv::collections::Type;
-use crate::kv::redis::Db;
-use crate::kv::{Command, Range, ReadOp, Request, RequestId, TimedOp, WriteOp};
-use crate::protocol::acl::{AclQuery, Credentials};
-use crate::raft::Index;
+use crate::acl::{AclQuery, Credentials};
+use raftkv_kv::collections::Type;
+use raftkv_kv::redis::Db;
+use raftkv_kv::{Command, Range, ReadOp, Request, RequestId, TimedOp, WriteOp};
+use raftkv_raft::Index;
 use std::rc::Rc;
 
 /// What a handler returns. An error is the reply, and begins with its code.
@@ -134,7 +134,7 @@ pub struct PasswordChange {
     /// The user, if its password is short enough for a warning.
     pub short_for: Option<String>,
     /// The passwords of a `CONFIG SET requirepass`: one, or none. `None`: it is another command.
-    pub required: Option<Vec<crate::kv::PasswordHash>>,
+    pub required: Option<Vec<raftkv_kv::PasswordHash>>,
 }
 
 /// The commands that ZooKeeper's tools send.

@@ -2,8 +2,8 @@
 
 use super::scope::Scope;
 use super::table;
-use crate::kv::Limits;
-pub(crate) use crate::kv::redis::args::*;
+use raftkv_kv::Limits;
+pub(crate) use raftkv_kv::redis::args::*;
 use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 
@@ -36,7 +36,7 @@ pub(crate) struct Args<'a> {
     /// The limits of all members, because what goes into the log has to fit them.
     pub limits: &'a Limits,
     pub scope: Scope,
-    unread: crate::kv::redis::args::Args<'a>,
+    unread: raftkv_kv::redis::args::Args<'a>,
 }
 
 impl<'a> Args<'a> {
@@ -46,13 +46,13 @@ impl<'a> Args<'a> {
             call,
             limits,
             scope,
-            unread: crate::kv::redis::args::Args::new(call.row.name, call.args),
+            unread: raftkv_kv::redis::args::Args::new(call.row.name, call.args),
         }
     }
 }
 
 impl<'a> Deref for Args<'a> {
-    type Target = crate::kv::redis::args::Args<'a>;
+    type Target = raftkv_kv::redis::args::Args<'a>;
 
     fn deref(&self) -> &Self::Target {
         &self.unread
@@ -97,7 +97,7 @@ pub(super) fn no_such_subcommand(row: &table::Row, word: &[u8]) -> String {
     format!("ERR unknown subcommand '{}'. {advice}.", start_of(word, SHOWN_BYTES_MAX))
 }
 
-pub(crate) fn unknown_command(name: &[u8], args: &[&[u8]]) -> String {
+pub fn unknown_command(name: &[u8], args: &[&[u8]]) -> String {
     let begins = |start: &str| {
         name.get(..start.len()).is_some_and(|it| it.eq_ignore_ascii_case(start.as_bytes()))
     };

@@ -3,14 +3,14 @@
 use super::action::write_request;
 use super::resp::{Version, put_null};
 use super::{Call, Flag, Reply, answer_to_resp};
-use crate::kv::collections::EntryId;
-use crate::kv::redis::waiting::{Awaited, Source, Supply, Wait, XREAD_OR_IDS, is_null};
-use crate::kv::redis::{Invocation, Row, row_named};
-use crate::kv::{
+use raftkv_kv::collections::EntryId;
+use raftkv_kv::redis::waiting::{Awaited, Source, Supply, Wait, XREAD_OR_IDS, is_null};
+use raftkv_kv::redis::{Invocation, Row, row_named};
+use raftkv_kv::{
     Answer, Blobs, Cause, Command, Failure, FailureCode, Limits, Outcome, ReadOp, Request,
     RequestId, StepBuffer, Store, TimedOp, Transaction, WatchedBuffer, WriteOp,
 };
-use crate::raft::Index;
+use raftkv_raft::Index;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const CLAIM_POLL_MS_MAX: u64 = 1000;
 
 /// A blocking command outside a transaction.
 #[derive(Debug)]
-pub(crate) struct BlockingCommand {
+pub struct BlockingCommand {
     pub awaited: Rc<Awaited>,
     pub timeout: Option<Duration>,
     /// It asks again after this time, even if its keys have not changed.
@@ -34,7 +34,7 @@ pub(crate) struct BlockingCommand {
 
 /// A request for a waiting client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Try {
+pub enum Try {
     /// The command as a linearizable read, which costs no log entry.
     Read,
     /// The command as a log entry.
@@ -48,7 +48,7 @@ pub(crate) enum Try {
 
 /// What the answer to a [`Try`] means.
 #[derive(Debug)]
-pub(crate) enum Tried {
+pub enum Tried {
     Reply(Vec<u8>),
     Failed(Failure),
     /// There was nothing in the state with this index.

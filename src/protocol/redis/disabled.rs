@@ -8,7 +8,7 @@ use super::table::{Flag, Row, find};
 const WRAPPER_WORDS: usize = 3;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct DisabledCommands {
+pub struct DisabledCommands {
     names: Vec<&'static str>,
 }
 

@@ -4,13 +4,7 @@ use super::resp::{Version, put_array, put_bulk, put_integer, put_map};
 use super::{REDIS_VERSION, put_modules};
 
 /// As in Redis, a sentinel has no `role` and no modules.
-pub(crate) fn put_hello(
-    out: &mut Vec<u8>,
-    version: Version,
-    id: u64,
-    mode: &str,
-    role: Option<&str>,
-) {
+pub fn put_hello(out: &mut Vec<u8>, version: Version, id: u64, mode: &str, role: Option<&str>) {
     let put_words = |out: &mut Vec<u8>, words: &[&str]| {
         words.iter().for_each(|word| put_bulk(out, word.as_bytes()));
     };

@@ -13,7 +13,7 @@ pub fn help() -> String {
 
 /// The reply to `HELP`. A topic is a command, a command and its subcommand, or a group. A group needs
 /// its `@` only if a command has the same name.
-pub(crate) fn help_on(topics: &[Vec<u8>]) -> Result<String, String> {
+pub fn help_on(topics: &[Vec<u8>]) -> Result<String, String> {
     if topics.is_empty() {
         return Ok(help());
     }
@@ -79,7 +79,7 @@ pub fn markdown_table() -> String {
 }
 
 /// The reply to the subcommand `HELP` of this command.
-pub(crate) fn put_subcommands(out: &mut Vec<u8>, name: &str) {
+pub fn put_subcommands(out: &mut Vec<u8>, name: &str) {
     let rows = super::find(name.as_bytes()).map_or(&[][..], |row| row.subcommands);
     let start = format!("{} ", name.to_ascii_uppercase());
     let title = format!("{start}<subcommand> [<arg> [value] [opt] ...]. Subcommands are:");

@@ -3,7 +3,7 @@
 
 use super::resp::{Version, put_array, put_bulk, put_set, put_simple};
 use super::table::Call;
-use crate::kv::KeyAccess;
+use raftkv_kv::KeyAccess;
 
 /// Each key with its flags, which have a space between two.
 #[derive(Debug, PartialEq)]

@@ -6,17 +6,17 @@
 
 use super::Notifications;
 use super::commands::settings::Setting;
-use crate::kv::{EvictionPolicy, parse_integer};
-use crate::node::AppendFsync;
 use Meaning::{Constant, Flag, Live, NoEffect, Refused, Start};
 use log::LevelFilter;
+use raftkv_kv::{EvictionPolicy, parse_integer};
+use raftkv_node::AppendFsync;
 
 /// A higher `busy-reply-threshold` counts as this one. All other requests wait for a script.
 const SCRIPT_TIME_MS_MAX: u64 = 60_000;
 const PERCENTILES_MAX: usize = 32;
 
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Meaning {
+pub enum Meaning {
     /// Obeyed at the start, and by `CONFIG SET`.
     Live(fn(&str) -> Result<Setting, String>),
     /// Obeyed at the start.
@@ -34,7 +34,7 @@ pub(crate) enum Meaning {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum StartSetting {
+pub enum StartSetting {
     Include,
     Bind,
     User,
@@ -51,7 +51,7 @@ pub(crate) enum StartSetting {
     OneOf(&'static str),
 }
 
-pub(crate) const DEFAULT_DIALECT: &str = "search-default-dialect";
+pub const DEFAULT_DIALECT: &str = "search-default-dialect";
 const SWITCH: Meaning = Start(StartSetting::OneOf("yes no"));
 
 /// Settings that mean the same share a row, with spaces between their names.
@@ -193,7 +193,7 @@ const TABLE: &[(&str, Meaning)] = &[
       enable-protected-configs", NoEffect),
 ];
 
-pub(crate) const LOG_LEVELS: [(&str, LevelFilter); 5] = [
+pub const LOG_LEVELS: [(&str, LevelFilter); 5] = [
     ("debug", LevelFilter::Trace),
     ("verbose", LevelFilter::Debug),
     ("notice", LevelFilter::Info),
@@ -201,18 +201,18 @@ pub(crate) const LOG_LEVELS: [(&str, LevelFilter); 5] = [
     ("nothing", LevelFilter::Off),
 ];
 
-pub(crate) fn all() -> impl Iterator<Item = (&'static str, Meaning)> {
+pub fn all() -> impl Iterator<Item = (&'static str, Meaning)> {
     TABLE.iter().flat_map(|(names, meaning)| names.split(' ').map(|name| (name, *meaning)))
 }
 
 /// The name in lower case, and the meaning.
 #[cold]
-pub(crate) fn find(name: &[u8]) -> Option<(&'static str, Meaning)> {
+pub fn find(name: &[u8]) -> Option<(&'static str, Meaning)> {
     all().find(|(known, _)| name.eq_ignore_ascii_case(known.as_bytes()))
 }
 
 /// Whether the value must stay out of errors and replies.
-pub(crate) fn is_secret(name: &str) -> bool {
+pub fn is_secret(name: &str) -> bool {
     name.ends_with("pass")
         || name.ends_with("auth")
         || matches!(name, "user" | "rename-command" | "sentinel")
@@ -258,7 +258,7 @@ fn shutdown_options(text: &str) -> Result<Option<bool>, String> {
     Ok(saves)
 }
 
-pub(crate) fn save_points(text: &str) -> Result<Vec<(u64, u64)>, String> {
+pub fn save_points(text: &str) -> Result<Vec<(u64, u64)>, String> {
     // Without a shell, the quotes of `--save ""` reach the program.
     let mut words = text.split_whitespace().filter(|_| !matches!(text, "\"\"" | "''"));
     let mut points = Vec::new();
@@ -305,7 +305,7 @@ fn percentiles(text: &str) -> Result<Vec<f64>, String> {
 }
 
 /// A number of bytes with one of Redis's units.
-pub(crate) fn memory_value(text: &str) -> Result<usize, String> {
+pub fn memory_value(text: &str) -> Result<usize, String> {
     const ERROR: &str = "argument must be a memory value";
     let (number, unit) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
     let factor = match unit.to_ascii_lowercase().as_str() {

@@ -2,7 +2,7 @@
 //! Redis finds.
 
 use super::args::{SYNTAX_ERROR, integer};
-use crate::protocol::redis::resp::{Version, put_array, put_bulk, put_error, put_integer, put_map};
+use crate::redis::resp::{Version, put_array, put_bulk, put_error, put_integer, put_map};
 
 /// The most pairs of bytes that one `LCS` compares: the product of both lengths, as in Redis.
 pub const LCS_PAIRS_MAX: usize = 128 * 1024 * 1024;

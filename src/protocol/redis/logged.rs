@@ -6,8 +6,8 @@ use super::args::Args;
 use super::reply::Shape;
 use super::resp::Version;
 use super::table::{Call, Flag, Row};
-use crate::kv::redis::{self, FAMILIES, Invocation};
-use crate::kv::{Failure, Limits, ReadOp, Request};
+use raftkv_kv::redis::{self, FAMILIES, Invocation};
+use raftkv_kv::{Failure, Limits, ReadOp, Request};
 
 const COUNT: usize = {
     let (mut families, mut count) = (FAMILIES, 0);
@@ -49,7 +49,7 @@ impl Row {
 
     /// Its row in the state machine, if [`redis::PlainReads`] can do all that the command does.
     #[inline]
-    pub(crate) fn plain_read(&self) -> Option<&'static redis::Row> {
+    pub fn plain_read(&self) -> Option<&'static redis::Row> {
         self.logged.filter(|row| self.is_only_logged && row.is_plain_read())
     }
 }
@@ -65,7 +65,7 @@ impl Call<'_> {
     /// The logged command, and whether it needs an entry. `words` are those of
     /// [`Invocation::encode_words`].
     #[inline]
-    pub(crate) fn invocation<'w>(
+    pub fn invocation<'w>(
         &self,
         words: &'w [u8],
         version: Version,

@@ -19,7 +19,7 @@ mod disabled;
 mod hello;
 mod help;
 mod key_flags;
-pub(crate) mod known_settings;
+pub mod known_settings;
 mod lcs;
 mod logged;
 mod modules;
@@ -29,47 +29,47 @@ mod reply;
 mod requests;
 pub mod resp;
 mod scope;
-pub(crate) mod shard_channels;
-pub(crate) mod stock_settings;
+pub mod shard_channels;
+pub mod stock_settings;
 pub(super) mod table;
 
 pub use action::{Action, FourLetterWord, Local, PasswordChange, TransactionCommand};
-pub(crate) use args::unknown_command;
-pub(crate) use blocking::{BlockingCommand, Tried, Try};
-pub(crate) use commands::acl::{checked_rule, joined_selectors, shown_rule};
-pub(crate) use commands::admin::{
+pub use args::unknown_command;
+pub use blocking::{BlockingCommand, Tried, Try};
+pub use commands::acl::{checked_rule, joined_selectors, shown_rule};
+pub use commands::admin::{
     Admin, LatencyQuery, NO_REPLICAS, NeededDisks, PauseScope, RdbOption, put_synced,
 };
 pub use commands::client::TrackingOptions;
 pub use commands::client::{CLIENT_HELP, Caching, ClientCommand, ClientKind, Clients, Replies};
 pub use commands::cluster::{RaftQuery, SentinelQuery, raft_help};
-pub(crate) use commands::cluster_mode::{CLUSTER_MODE_IS_OFF, ClusterQuery, HASH_SLOTS, hash_slot};
+pub use commands::cluster_mode::{CLUSTER_MODE_IS_OFF, ClusterQuery, HASH_SLOTS, hash_slot};
 pub use commands::connection::Greeting;
 pub use commands::expiry::Time;
-pub(crate) use commands::functions::FUNCTION_PREFIX;
+pub use commands::functions::FUNCTION_PREFIX;
 pub use commands::functions::FunctionCommand;
 pub use commands::introspection::CommandQuery;
 pub use commands::leases::LeaseReply;
 pub use commands::pubsub::{
     CHANNEL_BYTES_MAX, PUBSUB_HELP, PubSubQuery, Published, SENTINEL_CHANNELS, Subscribe,
 };
-pub(crate) use commands::queues::put_queues;
-pub(crate) use commands::scripting::ScriptWords;
+pub use commands::queues::put_queues;
+pub use commands::scripting::ScriptWords;
 pub use commands::scripting::{ScriptCall, ScriptName, ScriptQuery};
-pub(crate) use commands::search::{IndexCommand, IndexEdit};
+pub use commands::search::{IndexCommand, IndexEdit};
 pub use commands::server::ConfigQuery;
-pub(crate) use commands::settings::{Setting, SlowLogQuery};
-pub(crate) use disabled::DisabledCommands;
-pub(crate) use hello::put_hello;
+pub use commands::settings::{Setting, SlowLogQuery};
+pub use disabled::DisabledCommands;
+pub use hello::put_hello;
 pub use help::{help, markdown_table};
-pub(crate) use help::{help_on, put_subcommands};
-pub(crate) use modules::{MODULES, put_modules};
+pub use help::{help_on, put_subcommands};
+pub use modules::{MODULES, put_modules};
 pub use notifications::Notifications;
-pub(crate) use reply::user_error;
+pub use reply::user_error;
 pub use reply::{ExecPart, Format, Formatter, Reply, Shape, answer_to_resp, exec_to_resp};
 #[doc(hidden)]
 pub use requests::{store_request, watch_step};
-pub(crate) use scope::Scope;
+pub use scope::Scope;
 pub use table::{AllowedCommands, Call, Flag, Row, find, names, rows};
 
 /// The version of Redis that this server is compatible with: the newest one whose commands on

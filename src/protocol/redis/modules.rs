@@ -3,10 +3,10 @@
 use super::resp::{Version, put_array, put_bulk, put_integer, put_map};
 
 /// Each with the version whose replies raftkv gives.
-pub(crate) const MODULES: &[(&str, i64)] = &[("ReJSON", 80400), ("search", 80400)];
+pub const MODULES: &[(&str, i64)] = &[("ReJSON", 80400), ("search", 80400)];
 
 /// The list in `MODULE LIST` and `HELLO`.
-pub(crate) fn put_modules(out: &mut Vec<u8>, version: Version) {
+pub fn put_modules(out: &mut Vec<u8>, version: Version) {
     put_array(out, MODULES.len());
     for (name, number) in MODULES {
         put_map(out, version, 4);

@@ -1,18 +1,18 @@
 //! The databases that a command names in its words, for the setting `databases`.
 
 use super::Call;
-use crate::kv::parse_integer;
-use crate::kv::redis::database;
+use raftkv_kv::parse_integer;
+use raftkv_kv::redis::database;
 
 impl Call<'_> {
     #[inline]
-    pub(crate) fn may_name_database(&self) -> bool {
+    pub fn may_name_database(&self) -> bool {
         matches!(self.row.name, "select" | "move" | "copy" | "swapdb")
     }
 
     /// Whether it names the database `count` or a higher one, and Redis finds no other error before.
     #[inline]
-    pub(crate) fn names_database_from(&self, count: impl FnOnce() -> usize) -> bool {
+    pub fn names_database_from(&self, count: impl FnOnce() -> usize) -> bool {
         self.may_name_database() && highest(self.row.name, self.args) >= Some(count())
     }
 }

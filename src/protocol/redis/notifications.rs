@@ -1,8 +1,8 @@
 //! The setting `notify-keyspace-events`, and the messages that it asks for.
 
 use super::Published;
-use crate::kv::collections::Type;
-use crate::kv::{EventClass, KeyEvent};
+use raftkv_kv::collections::Type;
+use raftkv_kv::{EventClass, KeyEvent};
 use std::fmt::{self, Display, Formatter, Write};
 
 /// In the order in which Redis prints them. A letter's place is its bit, also between nodes.
@@ -12,14 +12,14 @@ const ALL_CLASSES: u16 = (1 << 10) - 1;
 
 /// Which events are published, and on which channels.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Notifications(pub(crate) u16);
+pub struct Notifications(pub u16);
 
 fn bit(letter: u8) -> Option<u16> {
     LETTERS.iter().position(|known| *known == letter).map(|place| 1 << place)
 }
 
 impl Notifications {
-    pub(crate) fn parse(letters: &[u8]) -> Result<Self, String> {
+    pub fn parse(letters: &[u8]) -> Result<Self, String> {
         let bits = |letter| if letter == b'A' { Some(ALL_CLASSES) } else { bit(letter) };
         let all = letters.iter().try_fold(0, |all, letter| Some(all | bits(*letter)?));
         all.map(Notifications)
@@ -31,11 +31,11 @@ impl Notifications {
     }
 
     /// Whether it names a kind of channel, without which nothing is published.
-    pub(crate) fn is_on(self) -> bool {
+    pub fn is_on(self) -> bool {
         self.0 != 0 && (self.has(b'K') || self.has(b'E'))
     }
 
-    pub(crate) fn covers(self, class: EventClass) -> bool {
+    pub fn covers(self, class: EventClass) -> bool {
         self.has(match class {
             EventClass::Generic => b'g',
             EventClass::Of(Type::String) => b'$',
@@ -53,7 +53,7 @@ impl Notifications {
     }
 
     /// The message on the channel of the key, and then the one on the channel of the event.
-    pub(crate) fn messages(self, event: &KeyEvent) -> [Option<Published>; 2] {
+    pub fn messages(self, event: &KeyEvent) -> [Option<Published>; 2] {
         let (key, name) = (&*event.key, event.name.as_bytes());
         let message = |kind: &str, subject: &[u8], message: &[u8]| {
             let channel = [format!("__{kind}@{}__:", event.db).as_bytes(), subject].concat();

@@ -4,14 +4,14 @@ use super::Time;
 use super::args::NOT_AN_INTEGER;
 use super::commands::leases::{LeaseReply, UNKNOWN_LEASE, put_lease, put_leases, put_renewed};
 use super::lcs::{LCS_PAIRS_MAX, Lcs, PAIRS_PER_STEP};
-use crate::kv::{
+use crate::redis::resp::{
+    CRLF, Version, put_array, put_bulk, put_error, put_integer, put_map, put_null, put_simple,
+};
+use raftkv_kv::{
     Answer, Cause, Failure, FailureCode, Found, ITEM_BYTES, KeyStat, Outcome, Refusal, Request,
     Stay, StepOutcome, UserError, Value,
 };
-use crate::protocol::redis::resp::{
-    CRLF, Version, put_array, put_bulk, put_error, put_integer, put_map, put_null, put_simple,
-};
-use crate::raft::Index;
+use raftkv_raft::Index;
 use std::fmt;
 
 const LCS_NEEDS_STRINGS: &str = "ERR The specified keys must contain string values";
@@ -406,7 +406,7 @@ fn put_outcome(out: &mut Vec<u8>, reply: Reply, outcome: &Outcome) {
 }
 
 /// In the words of Redis, where it has them. The user is as it was.
-pub(crate) fn user_error(error: UserError) -> &'static str {
+pub fn user_error(error: UserError) -> &'static str {
     match error {
         UserError::KeysAfterAll => {
             "ERR Error in ACL SETUSER modifier '~': Adding a pattern after the * pattern (or the \

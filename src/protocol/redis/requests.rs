@@ -1,9 +1,9 @@
 //! What a connection asks of its node, for the simulator and the fuzzers, which have no connections.
 
 use super::{Action, Call, Scope};
-use crate::kv::redis::{RedisOp, Writing};
-use crate::kv::{Limits, Request, TransactionStep};
-use crate::raft::Index;
+use raftkv_kv::redis::{RedisOp, Writing};
+use raftkv_kv::{Limits, Request, TransactionStep};
+use raftkv_raft::Index;
 
 /// The request of a command in RESP2, in a database below 16. `None`: the command is refused, or is
 /// not a single request to the store.

@@ -4,11 +4,11 @@
 //! Rules and error texts are those of Redis. Redis buffers up to a gigabyte. Here, a command that is too
 //! long is skipped as it arrives, and gets an error. The connection stays open.
 
-use crate::kv::parse_integer;
-use crate::protocol::Limits;
-use crate::protocol::binary::client_frame_bytes_max;
-use crate::protocol::binary::frame::{SKIP_BYTES_MAX, Skip};
-pub use crate::util::resp::*;
+use crate::Limits;
+use crate::binary::client_frame_bytes_max;
+use crate::binary::frame::{SKIP_BYTES_MAX, Skip};
+use raftkv_kv::parse_integer;
+pub use raftkv_util::resp::*;
 
 /// The longest line that counts as a command, without its end, in bytes (as in Redis).
 pub const INLINE_BYTES_MAX: usize = 64 * 1024;
@@ -121,7 +121,7 @@ pub fn leading_gets(mut inbox: &[u8]) -> impl Iterator<Item = (PlainGet<'_>, &[u
 /// The words and the length of the array at the front of `inbox`, if it has arrived, is valid, and fits
 /// into `bytes_max` and the `places`. [`next_command`] deals with all others.
 #[inline]
-pub(crate) fn leading_command<'a, 'p>(
+pub fn leading_command<'a, 'p>(
     inbox: &'a [u8],
     bytes_max: usize,
     places: &'p mut [&'a [u8]],
@@ -181,14 +181,14 @@ fn next_array<'a>(inbox: &'a [u8], limits: &TextLimits) -> Result<TextStep<'a>, 
 }
 
 /// How many words the array at the front of `inbox` has, if its header has arrived.
-pub(crate) fn announced_words(inbox: &[u8]) -> Option<usize> {
+pub fn announced_words(inbox: &[u8]) -> Option<usize> {
     Some(array_header(Some(inbox).filter(|it| it.starts_with(b"*"))?).ok()??.0)
 }
 
 /// How much of an array has arrived. [`next_command`] begins anew at every call, which would be
 /// quadratic for a command with many arguments that arrives in small pieces.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Arrived {
+pub struct Arrived {
     bytes: usize,
     pub arguments: usize,
     arguments_left: usize,
@@ -340,12 +340,12 @@ pub struct SkipCommand {
     /// Arguments whose `$` line has not arrived yet.
     arguments_left: usize,
     argument: Skip,
-    pub(crate) excess: Excess,
+    pub excess: Excess,
 }
 
 /// Which of the [`TextLimits`] a command has passed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Excess {
+pub enum Excess {
     Arguments,
     ArgumentBytes,
     CommandBytes,
@@ -399,7 +399,7 @@ fn next_line<'a>(
 
 /// Splits a line into arguments, as Redis does. `"..."` may have escapes, `'...'` only `\'`, and a space
 /// must follow a closing quote. `None`: the quotes do not match.
-pub(crate) fn split_line(line: &[u8]) -> Option<Vec<Vec<u8>>> {
+pub fn split_line(line: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut words = Vec::new();
     let mut rest = line.trim_ascii_start();
     while !rest.is_empty() {

@@ -3,15 +3,15 @@
 use super::action::{Action, Parsed, ask, read};
 use super::reply::{Format, Shape};
 use super::resp::Version;
-use crate::kv::collections::Type;
-use crate::kv::redis::{Db, Reading, RedisOp, Sees, Writing};
-use crate::kv::{Command, ReadOp, Request, TimedOp, TransactionStep, WriteOp};
+use raftkv_kv::collections::Type;
+use raftkv_kv::redis::{Db, Reading, RedisOp, Sees, Writing};
+use raftkv_kv::{Command, ReadOp, Request, TimedOp, TransactionStep, WriteOp};
 
 /// Space for what a command has before an operation in a database.
 const PLACED_HEAD_BYTES: usize = 32;
 
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Scope {
+pub struct Scope {
     pub db: Db,
     pub version: Version,
     /// The command is part of a transaction, so it gets into the log even if it only reads.

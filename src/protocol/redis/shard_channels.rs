@@ -6,20 +6,20 @@
 
 use super::commands::pubsub::LONG_CHANNEL_BYTES_MAX;
 
-pub(crate) const SHARD_PREFIX: &[u8] = b"\xffshard\xff";
+pub const SHARD_PREFIX: &[u8] = b"\xffshard\xff";
 
 /// The channel with this name for clients.
-pub(crate) fn shard_channel(name: &[u8]) -> Vec<u8> {
+pub fn shard_channel(name: &[u8]) -> Vec<u8> {
     [SHARD_PREFIX, name].concat()
 }
 
 /// The inverse of [`shard_channel`]. `None`: it is an ordinary channel.
-pub(crate) fn shard_name(channel: &[u8]) -> Option<&[u8]> {
+pub fn shard_name(channel: &[u8]) -> Option<&[u8]> {
     channel.strip_prefix(SHARD_PREFIX)
 }
 
 /// What clients call a channel of either kind.
-pub(crate) fn channel_name(channel: &[u8]) -> &[u8] {
+pub fn channel_name(channel: &[u8]) -> &[u8] {
     shard_name(channel).unwrap_or(channel)
 }
 

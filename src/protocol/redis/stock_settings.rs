@@ -42,7 +42,7 @@ const LAZY_FREEING: &str = "lazyfree-lazy-eviction lazyfree-lazy-expire lazyfree
     lazyfree-lazy-user-del lazyfree-lazy-user-flush replica-lazy-flush";
 
 #[cold]
-pub(crate) fn is_stock_line(name: &str, value: &str) -> bool {
+pub fn is_stock_line(name: &str, value: &str) -> bool {
     let has_name = |names: &str| names.split(' ').any(|known| known == name);
     STOCK_LINES.iter().any(|(names, stock)| *stock == value && has_name(names))
 }

@@ -12,13 +12,13 @@ use super::commands::FAMILIES;
 use super::logged::LOGGED;
 use super::resp::ARGUMENTS_MAX;
 use super::scope::Scope;
-use crate::kv::redis::key_specs::KeySpec;
-pub use crate::kv::redis::signature::Flag;
-use crate::kv::redis::signature::{Arity, Nesting, Signature};
-pub(crate) use crate::kv::redis::signature::{CATEGORIES, Categories};
-use crate::kv::redis::{self, NameIndex};
-use crate::kv::{FeatureLevel, KeyAccess, Limits, Opcode, Request, User};
-use crate::protocol::acl::{Denial, guards};
+use crate::acl::{Denial, guards};
+use raftkv_kv::redis::key_specs::KeySpec;
+pub use raftkv_kv::redis::signature::Flag;
+use raftkv_kv::redis::signature::{Arity, Nesting, Signature};
+pub(crate) use raftkv_kv::redis::signature::{CATEGORIES, Categories};
+use raftkv_kv::redis::{self, NameIndex};
+use raftkv_kv::{FeatureLevel, KeyAccess, Limits, Opcode, Request, User};
 use std::ops::Deref;
 use std::sync::LazyLock;
 
@@ -60,7 +60,7 @@ impl Deref for Row {
 pub(crate) type Handler = fn(&mut Args<'_>) -> Parsed;
 
 /// Gets the arguments after the name.
-pub(crate) type Guard = fn(&User, &[&[u8]]) -> Result<(), Denial>;
+pub type Guard = fn(&User, &[&[u8]]) -> Result<(), Denial>;
 
 /// A row that still lacks its usage and summary.
 pub(crate) struct Undocumented(Row);
@@ -180,7 +180,7 @@ impl<'a> Call<'a> {
 
     /// Like `action`, but for a connection.
     #[inline]
-    pub(crate) fn action_in(&self, scope: Scope, limits: &Limits) -> Action {
+    pub fn action_in(&self, scope: Scope, limits: &Limits) -> Action {
         let parsed = match self.row.arity.allows(self.args.len()) {
             true => (self.row.handler)(&mut Args::new(*self, limits, scope))
                 .and_then(|it| scope.place(it)),

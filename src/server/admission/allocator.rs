@@ -62,6 +62,6 @@ pub(crate) fn purge() {
 }
 
 fn is_simulated() -> bool {
-    crate::host::return_if_simulated!(|_host| true);
+    raftkv_host::return_if_simulated!(|_host| true);
     false
 }

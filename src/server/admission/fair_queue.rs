@@ -16,7 +16,7 @@
 //! long as every turn reaches all clients, only a client's own requests keep its last ones waiting.
 //! Those are not rejected.
 
-use crate::net::ConnId;
+use raftkv_net::ConnId;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
@@ -275,7 +275,7 @@ impl FairQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::ConnId;
+    use raftkv_net::ConnId;
 
     fn served(queue: &mut FairQueue, conn: ConnId, commands: usize) -> usize {
         let now = Instant::now();

@@ -3,8 +3,8 @@
 //! Closing cannot free everything, for example not the buffers of members. Connections that hold little
 //! do not pay for that: they are closed only as far as they themselves take half of the limit.
 
-use crate::net::ConnId;
-use crate::util::sorting;
+use raftkv_net::ConnId;
+use raftkv_util::sorting;
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 

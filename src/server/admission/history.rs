@@ -5,9 +5,9 @@
 //! is gone before the store is full.
 
 use super::memory::ALLOCATOR_PART;
-use crate::config::Config;
-use crate::kv::{History, HistoryLimits};
-use crate::node::store_share;
+use raftkv_config::Config;
+use raftkv_kv::{History, HistoryLimits};
+use raftkv_node::store_share;
 use std::time::Duration;
 
 /// Without `--history-time`, older changes stay only as far as the short history has room. Kubernetes

@@ -30,7 +30,7 @@ pub(crate) struct InFlight {
     /// The limit of [`Lane::InTurn`].
     bytes_max: Cell<usize>,
     is_closed: Cell<bool>,
-    /// See [`crate::node::Node::is_memory_promised`].
+    /// See [`raftkv_node::Node::is_memory_promised`].
     awaits_entry: Cell<bool>,
     longest_value_bytes: usize,
 }

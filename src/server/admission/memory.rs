@@ -18,10 +18,10 @@ use super::allocator::PurgePolicy;
 use super::greediest::{ClosedCount, FREED_PART, Holder, greediest, sum};
 use super::resident::{ResidentMeter, available_memory_bytes, warn_of_small_container};
 use super::{Admission, SHORT_PIPELINES_BYTES};
-use crate::config::Config;
-use crate::kv::{Failure, FailureCode, SESSIONS_MAX};
-use crate::node::store_share;
 use log::{info, warn};
+use raftkv_config::Config;
+use raftkv_kv::{Failure, FailureCode, SESSIONS_MAX};
+use raftkv_node::store_share;
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Instant;
@@ -419,7 +419,7 @@ pub fn resident_bytes() -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Invocation;
+    use raftkv_config::Invocation;
 
     fn default_config() -> Config {
         config_with("")
@@ -479,7 +479,7 @@ mod tests {
         let mut closed_with = |spared_mib: usize| {
             let mut sizes = vec![(CONNECTION_BYTES, false), (MIB / 2, false)];
             sizes.resize(2 + spared_mib, (MIB, true));
-            let conn = crate::net::ConnId::for_test(0);
+            let conn = raftkv_net::ConnId::for_test(0);
             let holder = |(bytes, is_spared)| Holder { conn, bytes, is_spared };
             let holders = Vec::from_iter(sizes.into_iter().map(holder));
             let buffers = Buffers { clients: sum(&holders), ..Buffers::default() };

@@ -3,9 +3,9 @@
 //! A node that cannot open the next file of its log has to end. So the limit is raised as far as it
 //! may be, and clients share what the node does not need for itself.
 
-use crate::config::Config;
-use crate::net::HTTP_CONNECTIONS_MAX;
 use log::warn;
+use raftkv_config::Config;
+use raftkv_net::HTTP_CONNECTIONS_MAX;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// The most files that a node with one member has open, and some to spare. These are: standard

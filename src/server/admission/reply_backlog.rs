@@ -9,8 +9,8 @@
 use super::Admission;
 use super::greediest::{ClosedCount, FREED_PART, Holder, greediest, sum};
 use super::memory::Total;
-use crate::config::Config;
 use log::warn;
+use raftkv_config::Config;
 use std::time::Instant;
 
 /// Unread bytes up to which a client is served when all together have half of their limit.

@@ -38,7 +38,7 @@ pub fn warn_of_small_container(limit_bytes: usize) -> bool {
 
 /// The memory of the machine, whatever the limit of the container is.
 pub fn machine_memory_bytes() -> Option<usize> {
-    crate::host::return_if_simulated!(|_host| None);
+    raftkv_host::return_if_simulated!(|_host| None);
     let meminfo = read_front(Path::new("/proc/meminfo"))?;
     let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     Some(total.trim().strip_suffix("kB")?.trim().parse::<usize>().ok()? * 1024)
@@ -101,7 +101,7 @@ impl ResidentMeter {
 
     /// Like [`ResidentMeter::bytes`], but far from the limit it repeats a recent reading.
     pub fn recent_bytes(&mut self, limit_bytes: usize, now: Instant) -> Option<usize> {
-        crate::host::return_if_simulated!(|_host| self.bytes());
+        raftkv_host::return_if_simulated!(|_host| self.bytes());
         match self.last {
             Some((bytes, at)) if now < at + reading_lifetime(bytes, limit_bytes) => Some(bytes),
             _ => self.measure(now),
@@ -116,7 +116,7 @@ impl ResidentMeter {
 
     /// Without the pages of files, which the kernel can drop.
     pub fn bytes(&self) -> Option<usize> {
-        crate::host::return_if_simulated!(|host| Some(host.resident_bytes()));
+        raftkv_host::return_if_simulated!(|host| Some(host.resident_bytes()));
         let (resident, of_files) = self.read()?;
         Some(resident.saturating_sub(of_files))
     }

@@ -5,8 +5,8 @@
 //! an answer has come, their socket has taken some bytes, or there is room again for all.
 
 use super::{Admission, Load};
-use crate::net::{ConnId, Net};
-use crate::util::sorting;
+use raftkv_net::{ConnId, Net};
+use raftkv_util::sorting;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::Instant;

@@ -7,8 +7,8 @@
 
 use super::Admission;
 use super::memory::{Charge, Total};
-use crate::config::Config;
-use crate::net::ConnId;
+use raftkv_config::Config;
+use raftkv_net::ConnId;
 use std::collections::VecDeque;
 
 /// The part of `--unserved-bytes-max` for all grants.

@@ -6,12 +6,12 @@ use super::redis::slots::SlotId;
 use super::redis::streamed_replies::Pieces;
 use super::requests::{Asked, Recipient, ReplyTo};
 use super::{Handler, Handlers};
-use crate::kv::Answer;
-use crate::net::{ConnId, Net};
-use crate::node::{Node, Ticket};
-use crate::protocol::binary::client::{ReplyBody, ReplyFrame};
-use crate::protocol::binary::frame;
-use crate::server::admission::Admission;
+use crate::admission::Admission;
+use raftkv_kv::Answer;
+use raftkv_net::{ConnId, Net};
+use raftkv_node::{Node, Ticket};
+use raftkv_protocol::binary::client::{ReplyBody, ReplyFrame};
+use raftkv_protocol::binary::frame;
 
 impl Handlers {
     /// Brings an answer to its connection, if that still exists. Returns who has waited for it.
@@ -122,7 +122,7 @@ impl Handlers {
         }
         client.answered(asked.bytes());
         if matches!(&answer, Answer::Written { outcome, .. } if outcome.is_wrong_type()) {
-            answer = Answer::Failed(crate::kv::Failure::wrong_type());
+            answer = Answer::Failed(raftkv_kv::Failure::wrong_type());
         }
         let reply = ReplyFrame { id, body: ReplyBody::Answer(answer) };
         frame::put_frame(outbox, |out| reply.encode(out));

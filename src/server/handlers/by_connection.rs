@@ -1,6 +1,6 @@
 //! A value for each connection, found by its slot: every request looks several times.
 
-use crate::net::ConnId;
+use raftkv_net::ConnId;
 
 /// Capacity that an empty table keeps.
 const KEPT_SLOTS: usize = 64;

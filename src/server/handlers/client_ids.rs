@@ -11,7 +11,7 @@
 //! begins to count at random, because neither the disk nor the clock is sure to survive a restart. An id
 //! from before a restart thus names a given connection with a chance of 1 in 2^36.
 
-use crate::raft::NUMBER_MAX;
+use raftkv_raft::NUMBER_MAX;
 
 const COUNTER_BITS: u32 = 37;
 const COUNTER_MAX: u64 = (1 << COUNTER_BITS) - 1;

@@ -3,11 +3,11 @@
 //! they got, by code. Commands that scripts call are not counted.
 
 use super::latencies::Latencies;
-use crate::protocol::binary::message::{CounterKind, Counters};
-use crate::protocol::redis::Row;
-use crate::protocol::redis::resp::{Version, put_bulk, put_map};
-use crate::util::sorting;
-use crate::util::vec_map::VecMap;
+use raftkv_protocol::binary::message::{CounterKind, Counters};
+use raftkv_protocol::redis::Row;
+use raftkv_protocol::redis::resp::{Version, put_bulk, put_map};
+use raftkv_util::sorting;
+use raftkv_util::vec_map::VecMap;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -47,7 +47,7 @@ impl Default for CommandStats {
 
 /// All commands and subcommands.
 fn all_rows() -> impl Iterator<Item = &'static Row> {
-    crate::protocol::redis::rows().flat_map(|row| row.subcommands.iter().chain([row]))
+    raftkv_protocol::redis::rows().flat_map(|row| row.subcommands.iter().chain([row]))
 }
 
 fn names() -> impl Iterator<Item = &'static str> {
@@ -213,7 +213,7 @@ mod tests {
     #[test]
     fn every_command_has_a_slot_and_error_codes_are_bounded() {
         let mut stats = CommandStats::default();
-        let rows = crate::protocol::redis::rows();
+        let rows = raftkv_protocol::redis::rows();
         let rows: Vec<_> = rows.flat_map(|row| row.subcommands.iter().chain([row])).collect();
         assert!(2 * rows.len() < STATS_SLOTS);
         rows.iter().for_each(|row| stats.of(row).calls += 1);

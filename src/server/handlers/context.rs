@@ -3,20 +3,20 @@
 use super::Handlers;
 use super::redis::RedisHandler;
 use super::users::Login;
-use crate::config::Config;
-use crate::kv::User;
-use crate::net::{ConnId, Port, SocketUsage};
-use crate::node::Node;
-use crate::protocol::binary::hello::{Refused, RefusedCode};
-use crate::protocol::binary::message::Counters;
-use crate::protocol::http1;
-use crate::protocol::redis::resp::Version;
-use crate::protocol::redis::{
+use crate::admission::{Admission, Load, Owed};
+use raftkv_config::Config;
+use raftkv_kv::User;
+use raftkv_net::{ConnId, Port, SocketUsage};
+use raftkv_node::Node;
+use raftkv_protocol::binary::hello::{Refused, RefusedCode};
+use raftkv_protocol::binary::message::Counters;
+use raftkv_protocol::http1;
+use raftkv_protocol::redis::resp::Version;
+use raftkv_protocol::redis::{
     Clients, ClusterQuery, ConfigQuery, FourLetterWord, RaftQuery, SentinelQuery,
 };
-use crate::raft::NodeId;
-use crate::script::Pulse;
-use crate::server::admission::{Admission, Load, Owed};
+use raftkv_raft::NodeId;
+use raftkv_script::Pulse;
 use std::net::SocketAddr;
 use std::time::Instant;
 

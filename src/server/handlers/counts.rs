@@ -2,8 +2,8 @@
 
 use super::command_stats::CommandStats;
 use super::etcd::call_metrics::CallMetrics;
-use crate::kv::{Answer, FailureCode, Found};
-use crate::protocol::redis::{Flag, Row, resp};
+use raftkv_kv::{Answer, FailureCode, Found};
+use raftkv_protocol::redis::{Flag, Row, resp};
 
 #[derive(Debug, Default)]
 pub struct ClientCounts {

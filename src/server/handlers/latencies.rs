@@ -1,8 +1,8 @@
 //! The times of one command, in buckets. Each power of two microseconds has eight, so a percentile is at
 //! most an eighth too high.
 
-use crate::protocol::redis::resp::{Version, put_bulk, put_integer, put_map};
-use crate::util::vec_map::VecMap;
+use raftkv_protocol::redis::resp::{Version, put_bulk, put_integer, put_map};
+use raftkv_util::vec_map::VecMap;
 use std::time::Duration;
 
 const STEPS: u64 = 8;

@@ -10,11 +10,11 @@
 use super::Handlers;
 use super::context::Context;
 use super::users::Login;
-use crate::config::Config;
-use crate::kv::{DEFAULT_USER, User, Users};
-use crate::net::{ConnId, Port};
-use crate::protocol::acl;
-use crate::protocol::http1::HttpRequest;
+use raftkv_config::Config;
+use raftkv_kv::{DEFAULT_USER, User, Users};
+use raftkv_net::{ConnId, Port};
+use raftkv_protocol::acl;
+use raftkv_protocol::http1::HttpRequest;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 

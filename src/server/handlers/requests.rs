@@ -6,16 +6,16 @@ use super::redis::blocking::WaiterId;
 use super::redis::slots::SlotId;
 use super::users::Login;
 use super::users::leases::DeferredRequest;
-use crate::kv::{Request, UsedKey};
-use crate::net::ConnId;
-use crate::node::{
+use crate::admission::Admission;
+use crate::admission::in_flight::{InFlight, Lane};
+use crate::admission::memory::Charge;
+use raftkv_kv::{Request, UsedKey};
+use raftkv_net::ConnId;
+use raftkv_node::{
     Node, RequestKind, Routing, SCRIPT_STATE_BYTES, Sequence, Submission, Ticket, overloaded,
     write_bytes,
 };
-use crate::protocol::redis::{self, Flag};
-use crate::server::admission::Admission;
-use crate::server::admission::in_flight::{InFlight, Lane};
-use crate::server::admission::memory::Charge;
+use raftkv_protocol::redis::{self, Flag};
 use slab::Slab;
 use std::collections::BTreeMap;
 use std::rc::Rc;

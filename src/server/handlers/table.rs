@@ -6,8 +6,8 @@ use super::by_connection::ByConnection;
 use super::etcd::EtcdClient;
 use super::redis::RedisHandler;
 use super::redis::subscriptions::pubsub::UNREAD_OUTBOXES;
-use crate::config::Config;
-use crate::net::{ConnId, Net};
+use raftkv_config::Config;
+use raftkv_net::{ConnId, Net};
 use std::ops::{Deref, DerefMut};
 
 pub struct HandlerTable {

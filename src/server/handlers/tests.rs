@@ -5,19 +5,19 @@ use super::redis::pending::AnswerContext;
 use super::requests::ReplyTo;
 use super::users::Login;
 use super::*;
-use crate::config::Invocation;
-use crate::kv::Machine;
-use crate::node::{self, Node};
-use crate::protocol::redis::resp::Version;
-use crate::raft::{self, Restored, Waits};
-use crate::server::admission::memory::CONNECTION_BYTES;
+use crate::admission::memory::CONNECTION_BYTES;
+use raftkv_config::Invocation;
+use raftkv_kv::Machine;
+use raftkv_node::{self as node, Node};
+use raftkv_protocol::redis::resp::Version;
+use raftkv_raft::{self as raft, Restored, Waits};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Answers with the name of the question.
 struct Stub;
 
 impl About for Stub {
-    fn socket_of(&self, _: ConnId) -> crate::net::SocketUsage {
+    fn socket_of(&self, _: ConnId) -> raftkv_net::SocketUsage {
         Default::default()
     }
 
@@ -70,7 +70,7 @@ impl Scene {
     }
 
     /// The node does its work. Returns its answers.
-    fn turn(&mut self) -> Vec<(node::Ticket, crate::kv::Answer)> {
+    fn turn(&mut self) -> Vec<(node::Ticket, raftkv_kv::Answer)> {
         let mut answers = Vec::new();
         while self.node.has_work(Waits::default()) {
             self.node.release_queue_untried();
@@ -110,7 +110,7 @@ impl Scene {
                 out: &mut out,
                 unsent: 0,
                 is_http_only: false,
-                port: crate::net::Port::Main,
+                port: raftkv_net::Port::Main,
                 is_crowded: false,
                 is_encrypted: false,
                 encryption: Ok(()),
@@ -166,7 +166,7 @@ fn a_watch_that_is_answered_after_unwatch_watches_nothing() {
 fn a_connection_takes_no_more_than_is_counted() {
     let here = size_of::<Option<(ConnId, Handler)>>() + size_of::<RedisHandler>();
     let collected = size_of::<redis::transactions::queue::Collected>();
-    let sum = here + collected + crate::net::CONNECTION_BYTES;
+    let sum = here + collected + raftkv_net::CONNECTION_BYTES;
     // Its place in half a dozen sets and maps, and in the lists of the loop.
     assert!(sum + 6 * 64 <= CONNECTION_BYTES, "{sum}");
 }

@@ -8,9 +8,9 @@
 
 use super::context::Context;
 use super::users::Login;
-use crate::protocol::acl;
-use crate::protocol::http1::HttpRequest;
-use crate::protocol::redis::resp;
+use raftkv_protocol::acl;
+use raftkv_protocol::http1::HttpRequest;
+use raftkv_protocol::redis::resp;
 
 /// The longest request in RESP or in the binary protocol. Each password for an inline `AUTH` fits.
 pub const UNAUTHENTICATED_REQUEST_BYTES_MAX: usize = 64 * 1024;

@@ -4,7 +4,7 @@
 //! machine or in another container would dial itself, so it is told where it has reached the node.
 
 use super::View;
-use crate::raft::NodeId;
+use raftkv_raft::NodeId;
 use std::net::SocketAddr;
 
 impl View<'_> {

@@ -1,11 +1,11 @@
 //! The log tells of each problem once when it is there, with what a person can do, and once when it
 //! is over. So it does of the cluster's redundancy: whether it bears the loss of one more voter.
 
-use crate::net::seconds;
-use crate::raft::{Raft, quorum};
-use crate::server::observe::problems::{Problem, ProblemKind};
-use crate::server::observe::why;
-use crate::server::peers::Peers;
+use crate::observe::problems::{Problem, ProblemKind};
+use crate::observe::why;
+use crate::peers::Peers;
+use raftkv_net::seconds;
+use raftkv_raft::{Raft, quorum};
 use std::time::{Duration, Instant};
 
 /// A restart or an election is over sooner, and is no reason to call anybody.

@@ -1,9 +1,9 @@
 //! Who gets an answer, and so which names of queues and indexes it may have. Such names often hold those
 //! of customers.
 
-use crate::kv::redis::Db;
-use crate::kv::{Databases, KeyAccess, Machine, User};
-use crate::protocol::acl::check_definition;
+use raftkv_kv::redis::Db;
+use raftkv_kv::{Databases, KeyAccess, Machine, User};
+use raftkv_protocol::acl::check_definition;
 
 /// Stands for all names that the audience may not see. Their figures are added up under it, so that
 /// alerts still fire.

@@ -1,12 +1,12 @@
 //! `CLIENT LIST` and `CLIENT INFO`: which clients they show, and with which sockets.
 
 use super::View;
-use crate::net::ConnId;
-use crate::protocol::redis::Clients;
-use crate::raft::{NodeId, number};
-use crate::server::handlers::context::Moment;
-use crate::server::handlers::redis::RedisHandler;
-use crate::util::sorting;
+use crate::handlers::context::Moment;
+use crate::handlers::redis::RedisHandler;
+use raftkv_net::ConnId;
+use raftkv_protocol::redis::Clients;
+use raftkv_raft::{NodeId, number};
+use raftkv_util::sorting;
 
 impl View<'_> {
     /// The clients that `clients` selects, among the lines of other members, in the order of their ids.

@@ -7,12 +7,12 @@
 use super::View;
 use super::info::fields;
 use super::sentinel::MasterAddress;
-use crate::protocol::redis::resp::{
+use raftkv_protocol::redis::resp::{
     Version, put_array, put_bulk, put_error, put_integer, put_map, put_simple, put_text,
 };
-use crate::protocol::redis::{CLUSTER_MODE_IS_OFF, ClusterQuery, HASH_SLOTS};
-use crate::raft::{Index, NodeId};
-use crate::util::sorting;
+use raftkv_protocol::redis::{CLUSTER_MODE_IS_OFF, ClusterQuery, HASH_SLOTS};
+use raftkv_raft::{Index, NodeId};
+use raftkv_util::sorting;
 
 const LAST_SLOT: u16 = HASH_SLOTS - 1;
 

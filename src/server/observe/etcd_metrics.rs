@@ -4,12 +4,12 @@
 //! Label values are methods, status codes and the ids of members, so clients cannot add series.
 
 use super::View;
-use crate::protocol::etcd::{Code, Method};
-use crate::protocol::http1::exposition::Exposition;
-use crate::raft::number;
-use crate::server::handlers::etcd::call_metrics::{CODE_NAMES, MethodMetrics};
-use crate::server::handlers::etcd::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
-use crate::server::peers::Traffic;
+use crate::handlers::etcd::call_metrics::{CODE_NAMES, MethodMetrics};
+use crate::handlers::etcd::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
+use crate::peers::Traffic;
+use raftkv_protocol::etcd::{Code, Method};
+use raftkv_protocol::http1::exposition::Exposition;
+use raftkv_raft::number;
 
 #[cold]
 pub fn put(view: &View<'_>, out: &mut Exposition) {

@@ -2,7 +2,7 @@
 
 use super::View;
 use super::info::fields;
-use crate::protocol::redis::FourLetterWord;
+use raftkv_protocol::redis::FourLetterWord;
 
 impl View<'_> {
     pub fn word(&self, word: FourLetterWord) -> String {

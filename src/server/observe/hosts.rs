@@ -6,8 +6,8 @@
 //! in its certificate. `--http-hosts` adds others.
 
 use super::View;
-use crate::config::parse_host_port;
-use crate::logging::clean;
+use raftkv_config::parse_host_port;
+use raftkv_logging::clean;
 use std::net::IpAddr;
 
 /// In `--http-hosts`: any name. For a node behind a proxy that checks them.

@@ -2,12 +2,12 @@
 //! for Prometheus.
 
 use super::{Audience, View, metrics, page};
-use crate::kv::User;
-use crate::logging::{clean, clean_quoted};
-use crate::protocol::http1::exposition;
-use crate::protocol::http1::{HttpRequest, PLAIN_TEXT, Response, Status};
-use crate::server::handlers::etcd::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
-use crate::util::json::Object;
+use crate::handlers::etcd::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
+use raftkv_kv::User;
+use raftkv_logging::{clean, clean_quoted};
+use raftkv_protocol::http1::exposition;
+use raftkv_protocol::http1::{HttpRequest, PLAIN_TEXT, Response, Status};
+use raftkv_util::json::Object;
 use std::borrow::Cow;
 
 const NOT_FOUND: &str = "404 Not Found. There is:\n\n\

@@ -3,11 +3,11 @@
 use super::View;
 use super::audience::HIDDEN_NAME;
 use super::problems::ProblemKind;
-use crate::kv::IndexSummary;
-use crate::protocol::http1::exposition::Exposition;
-use crate::util::characters::{Escape, escaped, is_harmful};
-use crate::util::json::Object;
-use crate::util::sorting;
+use raftkv_kv::IndexSummary;
+use raftkv_protocol::http1::exposition::Exposition;
+use raftkv_util::characters::{Escape, escaped, is_harmful};
+use raftkv_util::json::Object;
+use raftkv_util::sorting;
 use std::cmp::Reverse;
 use xxhash_rust::xxh3::xxh3_64;
 

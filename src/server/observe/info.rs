@@ -9,20 +9,20 @@
 use super::View;
 use super::problems::Problem;
 use super::{log_lines, process};
-use crate::kv::following::{FollowStage, FollowedRedis};
-use crate::kv::parked_elements;
-use crate::logging::{self, clean};
-use crate::net::SocketUsage;
-use crate::node::{DiskSpace, NoGrowth};
-use crate::protocol::etcd::Method;
-use crate::protocol::redis::REDIS_VERSION;
-use crate::raft::{Member, NodeId, Role, number};
-use crate::server::admission::Admission;
-use crate::server::admission::history::long_history_bytes;
-use crate::server::admission::memory::{self, Buffers, CONNECTION_BYTES, PEER_BYTES};
-use crate::server::admission::resident::machine_memory_bytes;
-use crate::server::handlers::command_stats::CommandStats;
-use crate::server::handlers::redis::settings::maxmemory_in_force;
+use crate::admission::Admission;
+use crate::admission::history::long_history_bytes;
+use crate::admission::memory::{self, Buffers, CONNECTION_BYTES, PEER_BYTES};
+use crate::admission::resident::machine_memory_bytes;
+use crate::handlers::command_stats::CommandStats;
+use crate::handlers::redis::settings::maxmemory_in_force;
+use raftkv_kv::following::{FollowStage, FollowedRedis};
+use raftkv_kv::parked_elements;
+use raftkv_logging::{self as logging, clean};
+use raftkv_net::SocketUsage;
+use raftkv_node::{DiskSpace, NoGrowth};
+use raftkv_protocol::etcd::Method;
+use raftkv_protocol::redis::REDIS_VERSION;
+use raftkv_raft::{Member, NodeId, Role, number};
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
@@ -73,7 +73,7 @@ impl View<'_> {
         let module =
             |(name, ver): &(_, _)| ("module".to_owned(), format!("name={name},ver={ver},api=1"));
         sections.push(("Search", self.search_section()));
-        let modules = crate::protocol::redis::MODULES.iter().map(module).collect();
+        let modules = raftkv_protocol::redis::MODULES.iter().map(module).collect();
         let mut of_commands = vec![("Modules", modules)];
         let is_asked =
             |title| wanted.iter().any(|name| [title, "all", "everything"].contains(&name.as_str()));
@@ -327,7 +327,7 @@ impl View<'_> {
             ("raft_cluster_id", &format_args!("{:016x}", membership.cluster_id)),
             ("raft_membership_index", &raft.membership_index()),
             ("feature_level", &node.level()),
-            ("feature_level_agreed", &membership.level.max(crate::kv::FIRST_LEVEL)),
+            ("feature_level_agreed", &membership.level.max(raftkv_kv::FIRST_LEVEL)),
             ("feature_level_max", &level_max),
             ("feature_level_held_back_by", &held_back_by.join(" ")),
             (
@@ -442,7 +442,7 @@ impl View<'_> {
             ("raft_snapshot_index", &snapshot_index),
             ("raft_snapshot_bytes", &newest.map_or(0, |file| file.payload_bytes)),
             ("raft_snapshot_in_progress", &is_taking_snapshot),
-            ("disk_io", &if crate::host::aio::is_accepted() { "async" } else { "blocking" }),
+            ("disk_io", &if raftkv_host::aio::is_accepted() { "async" } else { "blocking" }),
             ("disk_space", &storage.space.name()),
             ("growth_refused", &node.no_growth().map_or("", NoGrowth::name)),
             ("raft_damaged", &u8::from(raft.is_damaged())),

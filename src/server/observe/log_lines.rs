@@ -6,12 +6,12 @@ use super::events::{EventKind, Events};
 use super::problems::Problem;
 use super::recovery_advice::{waits_beside_recovered, waits_for_lost_disks, waits_for_sure_voter};
 use super::why;
-use crate::config::Config;
-use crate::net::{Net, seconds};
-use crate::node::{BELOW_FLOOR, Node, Standing};
-use crate::raft::{Index, Member, Membership, NodeId, Raft, Role, TERM_MAX, Term, quorum};
-use crate::server::peers::Peers;
+use crate::peers::Peers;
 use log::{info, warn};
+use raftkv_config::Config;
+use raftkv_net::{Net, seconds};
+use raftkv_node::{BELOW_FLOOR, Node, Standing};
+use raftkv_raft::{Index, Member, Membership, NodeId, Raft, Role, TERM_MAX, Term, quorum};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 

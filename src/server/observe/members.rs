@@ -2,12 +2,12 @@
 //! `RAFT`.
 
 use super::{View, why};
-use crate::logging::clean;
-use crate::protocol::redis::resp::{
+use raftkv_logging::clean;
+use raftkv_protocol::redis::resp::{
     Version, put_array, put_bulk, put_integer, put_map, put_null, put_text,
 };
-use crate::protocol::redis::{self, RaftQuery};
-use crate::raft::{Index, NodeId, number};
+use raftkv_protocol::redis::{self, RaftQuery};
+use raftkv_raft::{Index, NodeId, number};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberView {

@@ -1,8 +1,8 @@
 //! `MEMORY STATS`: those of Redis's figures that this node counts, in Redis's order.
 
 use super::View;
-use crate::protocol::redis::resp::{Version, put_bulk, put_fraction, put_integer, put_map};
-use crate::server::admission::memory::resident_bytes;
+use crate::admission::memory::resident_bytes;
+use raftkv_protocol::redis::resp::{Version, put_bulk, put_fraction, put_integer, put_map};
 
 impl View<'_> {
     pub(super) fn put_memory_stats(&self, version: Version, out: &mut Vec<u8>) {

@@ -2,10 +2,10 @@
 
 use super::info::Lately;
 use super::timed_disk::Syncs;
-use crate::protocol::http1::exposition::Decimal;
-use crate::protocol::http1::histogram::{BYTES, ENTRIES, Histogram, SECONDS};
-use crate::raft::{NodeId, Term};
-use crate::util::stamp::unix_time;
+use raftkv_host::stamp::unix_time;
+use raftkv_protocol::http1::exposition::Decimal;
+use raftkv_protocol::http1::histogram::{BYTES, ENTRIES, Histogram, SECONDS};
+use raftkv_raft::{NodeId, Term};
 use std::time::Duration;
 
 #[derive(Debug)]

@@ -3,13 +3,13 @@
 
 use super::problems::ProblemKind;
 use super::{View, etcd_metrics, indexes, process, queue_metrics};
-use crate::logging;
-use crate::node::NoGrowth;
-use crate::protocol::http1::exposition::{Decimal, Exposition};
-use crate::raft::{NodeId, Role};
-use crate::server::admission::history::long_history_bytes;
-use crate::server::admission::memory;
-use crate::server::handlers::Handler;
+use crate::admission::history::long_history_bytes;
+use crate::admission::memory;
+use crate::handlers::Handler;
+use raftkv_logging as logging;
+use raftkv_node::NoGrowth;
+use raftkv_protocol::http1::exposition::{Decimal, Exposition};
+use raftkv_raft::{NodeId, Role};
 
 #[cold]
 pub fn exposed(view: &View<'_>) -> Vec<u8> {

@@ -4,14 +4,14 @@
 use super::View;
 use super::audience::{Audience, HIDDEN_NAME};
 use super::recovery_advice::two_clusters;
-use crate::kv::{Store, parked_elements, parked_queues};
-use crate::logging;
-use crate::net::seconds;
-use crate::node::{DiskSpace, NoGrowth};
-use crate::raft::{Index, NodeId};
-use crate::replica::Room;
-use crate::server::observe::why::{self, Level};
-use crate::util::stamp::unix_time;
+use crate::observe::why::{self, Level};
+use raftkv_host::stamp::unix_time;
+use raftkv_kv::{Store, parked_elements, parked_queues};
+use raftkv_logging as logging;
+use raftkv_net::seconds;
+use raftkv_node::{DiskSpace, NoGrowth};
+use raftkv_raft::{Index, NodeId};
+use raftkv_replica::Room;
 use std::time::Duration;
 
 /// The log's time may be so far ahead of the clock: clocks of different machines never agree completely.

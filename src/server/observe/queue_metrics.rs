@@ -1,11 +1,11 @@
 //! The metrics of protected queues. Others have none, because the names of keys are data.
 
 use super::audience::{Audience, HIDDEN_NAME};
-use crate::kv::collections::Type;
-use crate::kv::{
+use raftkv_kv::collections::Type;
+use raftkv_kv::{
     CELERY_BINDINGS, KNOWN_QUEUE_PREFIXES, Machine, Store, glob, has_known_jobs, parked_elements,
 };
-use crate::protocol::http1::exposition::Exposition;
+use raftkv_protocol::http1::exposition::Exposition;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One scrape looks at so many keys for queues.

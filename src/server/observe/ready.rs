@@ -1,9 +1,9 @@
 //! Whether this node can serve clients or pass them on, and in words why not.
 
 use super::{View, log_lines};
-use crate::node::{BELOW_FLOOR, Service};
-use crate::raft::{Index, Raft};
-use crate::server::observe::problems::ProblemKind;
+use crate::observe::problems::ProblemKind;
+use raftkv_node::{BELOW_FLOOR, Service};
+use raftkv_raft::{Index, Raft};
 use std::time::{Duration, Instant};
 
 /// When a node has caught up. Under load it is always a little behind. So it need not have applied
@@ -140,8 +140,8 @@ impl View<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::Restored;
-    use crate::raft::{Message, RaftConfig};
+    use raftkv_raft::Restored;
+    use raftkv_raft::{Message, RaftConfig};
 
     const PERIOD: Duration = Duration::from_millis(100);
 

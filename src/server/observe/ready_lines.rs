@@ -1,9 +1,9 @@
 //! Redis says on standard output that it is ready, once for each kind of listener. Test containers wait
 //! there for its words, some of them also for the asterisk or the kind.
 
-use crate::config::Config;
-use crate::logging;
-use crate::util::stamp::{unix_ms, utc};
+use raftkv_config::Config;
+use raftkv_host::stamp::{unix_ms, utc};
+use raftkv_logging as logging;
 use std::time::{Duration, UNIX_EPOCH};
 
 #[derive(Default)]

@@ -2,11 +2,11 @@
 //! two recoveries make two clusters.
 
 use super::why;
-use crate::config::{Config, DEFAULT_CLUSTER};
-use crate::node::Node;
-use crate::raft::{NodeId, quorum};
-use crate::recover::superseded::Record;
-use crate::server::peers::Peers;
+use crate::peers::Peers;
+use raftkv_config::{Config, DEFAULT_CLUSTER};
+use raftkv_node::Node;
+use raftkv_raft::{NodeId, quorum};
+use raftkv_recover::superseded::Record;
 
 /// No node knows which side has the writes that matter, so the advice keeps the data of both.
 fn choice(one: &str, other: &str) -> String {

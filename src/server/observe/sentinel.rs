@@ -7,14 +7,14 @@
 
 use super::info::{self, cpu_section, fields};
 use super::{View, log_lines};
-use crate::config::parse_host_port;
-use crate::node::{DiskSpace, Node};
-use crate::protocol::redis::SentinelQuery;
-use crate::protocol::redis::resp::{
+use crate::handlers::sentinel::master_names;
+use raftkv_config::parse_host_port;
+use raftkv_node::{DiskSpace, Node};
+use raftkv_protocol::redis::SentinelQuery;
+use raftkv_protocol::redis::resp::{
     Version, put_array, put_bulk, put_error, put_integer, put_map, put_simple,
 };
-use crate::raft::{Index, Member, NodeId, number, quorum};
-use crate::server::handlers::sentinel::master_names;
+use raftkv_raft::{Index, Member, NodeId, number, quorum};
 use std::fmt;
 
 /// The address of a member.

@@ -1,11 +1,11 @@
 //! `CONFIG GET`: settings under the names of Redis, so that its tools find them.
 
 use super::View;
-use crate::kv::{ClusterSetting, DEFAULT_USER, glob};
-use crate::protocol::redis::known_settings::{self, LOG_LEVELS, Meaning};
-use crate::protocol::redis::resp::{Version, put_bulk, put_map};
-use crate::protocol::redis::{ConfigQuery, Setting};
-use crate::util::sorting;
+use raftkv_kv::{ClusterSetting, DEFAULT_USER, glob};
+use raftkv_protocol::redis::known_settings::{self, LOG_LEVELS, Meaning};
+use raftkv_protocol::redis::resp::{Version, put_bulk, put_map};
+use raftkv_protocol::redis::{ConfigQuery, Setting};
+use raftkv_util::sorting;
 
 /// The longest pattern, in bytes.
 const CONFIG_PATTERN_BYTES_MAX: usize = 256;

@@ -5,7 +5,7 @@
 //! A single long wait is none either: a process that is frozen during a sync measures the same.
 //! A request that is seen to hang is reported at once, and only for as long as it hangs.
 
-use crate::server::peers::long_turns::long_turn_for;
+use crate::peers::long_turns::long_turn_for;
 use std::time::{Duration, Instant};
 
 /// A flush that waits so long for the disk is slow.

@@ -1,9 +1,9 @@
 //! How long the turns of the loop take, and what is slow in a slow one. It may be the disk, or work
 //! that this program should have cut into pieces.
 
-use crate::protocol::http1::exposition::Decimal;
-use crate::protocol::http1::histogram::{Histogram, SECONDS};
-use crate::server::observe::timed_disk::DiskTime;
+use crate::observe::timed_disk::DiskTime;
+use raftkv_protocol::http1::exposition::Decimal;
+use raftkv_protocol::http1::histogram::{Histogram, SECONDS};
 use std::time::{Duration, Instant};
 
 /// A turn that takes longer is worth a line.

@@ -5,7 +5,7 @@
 //! raftkv's own sections of `INFO` stay truthful, because no Redis library reads them.
 
 use super::View;
-use crate::protocol::redis::resp::{put_array, put_bulk, put_integer};
+use raftkv_protocol::redis::resp::{put_array, put_bulk, put_integer};
 
 /// What `CONFIG GET` says about replication at a master with Redis's defaults.
 const REPLICATION_SETTINGS: [(&str, &str); 8] = [

@@ -1,12 +1,12 @@
 //! A disk whose syncs are timed, for the metrics and for slow turns.
 
-use crate::host;
-use crate::protocol::http1::exposition::Decimal;
-use crate::protocol::http1::histogram::{ETCD_DISK_SECONDS, Histogram, SECONDS};
-use crate::server::observe::page::Times;
-use crate::server::observe::request_times::RequestTimes;
-use crate::server::observe::slow_syncs::SlowSyncs;
-use crate::wal::{Disk, DiskRequest, InFlight};
+use crate::observe::page::Times;
+use crate::observe::request_times::RequestTimes;
+use crate::observe::slow_syncs::SlowSyncs;
+use raftkv_host as host;
+use raftkv_protocol::http1::exposition::Decimal;
+use raftkv_protocol::http1::histogram::{ETCD_DISK_SECONDS, Histogram, SECONDS};
+use raftkv_wal::{Disk, DiskRequest, InFlight};
 use std::cell::{Cell, RefCell};
 use std::io;
 use std::path::PathBuf;

@@ -2,7 +2,7 @@
 
 use super::info::Sections;
 use super::{View, process};
-use crate::protocol::binary::message::{CounterKind, Counters};
+use raftkv_protocol::binary::message::{CounterKind, Counters};
 
 impl View<'_> {
     /// What this process has counted. These numbers stay in the sums when it exits.

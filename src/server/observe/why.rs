@@ -2,14 +2,14 @@
 //! `WHY`, the page, `/readyz` and the log show it.
 
 use super::View;
-use crate::config::Config;
-use crate::logging::clean;
-use crate::net::{Net, seconds};
-use crate::node::Node;
-use crate::raft::{NodeId, Raft, number, quorum};
-use crate::server::observe::log_lines;
-use crate::server::observe::problems::{Problem, ProblemKind};
-use crate::server::peers::{Peers, Reach};
+use crate::observe::log_lines;
+use crate::observe::problems::{Problem, ProblemKind};
+use crate::peers::{Peers, Reach};
+use raftkv_config::Config;
+use raftkv_logging::clean;
+use raftkv_net::{Net, seconds};
+use raftkv_node::Node;
+use raftkv_raft::{NodeId, Raft, number, quorum};
 use std::time::Instant;
 
 /// An election may take so many of the longest election timeouts.

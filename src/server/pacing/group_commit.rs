@@ -9,7 +9,7 @@
 //! at the pace of [`Rounds`].
 
 use super::rounds::{RecentMinimum, Rounds};
-use crate::raft::{Index, Raft, Waits};
+use raftkv_raft::{Index, Raft, Waits};
 use std::time::{Duration, Instant};
 
 /// Entries wait for those before them for twice the time of a commit, within these bounds. On a busy
@@ -147,8 +147,8 @@ impl GroupCommit {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::Restored;
-    use crate::raft::{AppendOutcome, Message, NodeId, Payload, RaftConfig};
+    use raftkv_raft::Restored;
+    use raftkv_raft::{AppendOutcome, Message, NodeId, Payload, RaftConfig};
 
     const SENDS: Waits = Waits { sending: false, own_disk: false };
     const GATHERS: Waits = Waits { sending: true, own_disk: true };
@@ -170,7 +170,7 @@ mod tests {
                 raft.tick();
                 for id in 2..=3 {
                     let term = raft.term();
-                    let term = if raft.role() == crate::raft::Role::PreCandidate {
+                    let term = if raft.role() == raftkv_raft::Role::PreCandidate {
                         term + 1
                     } else {
                         term

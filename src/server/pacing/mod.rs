@@ -10,9 +10,9 @@ mod rounds;
 #[cfg(test)]
 mod tests;
 
-use crate::node::{Node, SyncPolicy};
-use crate::raft::{Term, Waits};
 use group_commit::GroupCommit;
+use raftkv_node::{Node, SyncPolicy};
+use raftkv_raft::{Term, Waits};
 use read_rounds::ReadRounds;
 use std::time::{Duration, Instant};
 

@@ -6,7 +6,7 @@
 //! and the leader has less to do. Between distant nodes rounds overlap, at the pace of [`Rounds`].
 
 use super::rounds::Rounds;
-use crate::raft::ReadProgress;
+use raftkv_raft::ReadProgress;
 use std::time::{Duration, Instant};
 
 /// How long after an answer the next question may wait, as long as writes wait for each other. The

@@ -2,10 +2,10 @@
 //! syncs they cost.
 
 use super::Pacing;
-use crate::kv::{Answer, Command, Machine, Request, WriteOp};
-use crate::node::{Node, NodeConfig, NodeMessage, Peer, Routing, Standing, testing};
-use crate::protocol::binary::hello::VERSION_MAX;
-use crate::raft::{Index, NodeId, RaftConfig, Ready, Restored, Waits};
+use raftkv_kv::{Answer, Command, Machine, Request, WriteOp};
+use raftkv_node::{Node, NodeConfig, NodeMessage, Peer, Routing, Standing, testing};
+use raftkv_protocol::binary::hello::VERSION_MAX;
+use raftkv_raft::{Index, NodeId, RaftConfig, Ready, Restored, Waits};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 

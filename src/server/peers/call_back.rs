@@ -7,15 +7,15 @@
 
 use super::Peers;
 use super::twins::STRANGERS_MAX;
-use crate::config::{Config, PORT, parse_host_port, split_name};
-use crate::net::{Net, PeerAddress};
-use crate::node;
-use crate::protocol::binary::credentials::PublicKey;
-use crate::protocol::binary::hello::{Refused, RefusedCode};
-use crate::protocol::binary::message::Message;
-use crate::raft::{Membership, NodeId, number};
-use crate::util::sorting;
-use crate::util::vec_map::VecMap;
+use raftkv_config::{Config, PORT, parse_host_port, split_name};
+use raftkv_net::{Net, PeerAddress};
+use raftkv_node as node;
+use raftkv_protocol::binary::credentials::PublicKey;
+use raftkv_protocol::binary::hello::{Refused, RefusedCode};
+use raftkv_protocol::binary::message::Message;
+use raftkv_raft::{Membership, NodeId, number};
+use raftkv_util::sorting;
+use raftkv_util::vec_map::VecMap;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};

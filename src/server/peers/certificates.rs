@@ -7,13 +7,13 @@
 //! Clusters that run with such certificates keep their members, also while they replace them one by one.
 
 use super::Peers;
-use crate::config::{Config, TlsConfig};
-use crate::net::tls::{ChainEnd, PemFile, TlsCredentials, TlsMode};
-use crate::net::{ConnId, Entrance, Net};
-use crate::protocol::binary::hello::{Refused, RefusedCode};
-use crate::raft::{NodeId, node_id, number};
-use crate::util::watched_files::WatchedFiles;
 use log::{info, warn};
+use raftkv_config::{Config, TlsConfig};
+use raftkv_host::watched_files::WatchedFiles;
+use raftkv_net::tls::{ChainEnd, PemFile, TlsCredentials, TlsMode};
+use raftkv_net::{ConnId, Entrance, Net};
+use raftkv_protocol::binary::hello::{Refused, RefusedCode};
+use raftkv_raft::{NodeId, node_id, number};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,9 +1,9 @@
 //! Which members have an entry on their disks. Nodes ask each other only while a client is in `WAIT`.
 
 use super::Peers;
-use crate::net::Net;
-use crate::protocol::binary::message::{Durability, Message};
-use crate::raft::{Index, NodeId, number};
+use raftkv_net::Net;
+use raftkv_protocol::binary::message::{Durability, Message};
+use raftkv_raft::{Index, NodeId, number};
 
 /// The newest index in each of the four directions, on the present connection.
 #[derive(Debug, Default, Clone, Copy)]

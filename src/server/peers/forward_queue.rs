@@ -5,9 +5,9 @@
 //! more. A follower takes no more from its clients than `Config::under_way_bytes_max`, and a
 //! leader carries out no more for a follower than [`PEER_ANSWERS_BYTES_MAX`]. This bounds the queue.
 
-use crate::node::NodeMessage;
-use crate::protocol::binary::frame;
-use crate::raft::QUEUED_BYTES_MAX;
+use raftkv_node::NodeMessage;
+use raftkv_protocol::binary::frame;
+use raftkv_raft::QUEUED_BYTES_MAX;
 use std::collections::VecDeque;
 use std::time::Instant;
 
@@ -142,9 +142,9 @@ impl ForwardQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{Answer, Request};
-    use crate::node::Forward;
-    use crate::protocol::binary::peer;
+    use raftkv_kv::{Answer, Request};
+    use raftkv_node::Forward;
+    use raftkv_protocol::binary::peer;
     use std::time::Duration;
 
     fn push(queue: &mut ForwardQueue, message: &NodeMessage, now: Instant) -> bool {

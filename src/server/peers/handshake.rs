@@ -4,19 +4,19 @@ use super::call_back::CALLING_BACK;
 use super::logins::ALREADY_CONNECTED;
 use super::secret::new_nonce;
 use super::{Evidence, Peers};
-use crate::kv::Limits;
-use crate::net::{ConnId, Net};
-use crate::node::{self, Standing};
-use crate::protocol::binary::credentials::{AwaitedProof, Exchange, PublicKey, appended_key};
-use crate::protocol::binary::frame::{self, FrameStep};
-use crate::protocol::binary::hello::{
+use crate::admission::{Pause, Step};
+use log::{debug, warn};
+use raftkv_kv::Limits;
+use raftkv_net::{ConnId, Net};
+use raftkv_node::{self as node, Standing};
+use raftkv_protocol::binary::credentials::{AwaitedProof, Exchange, PublicKey, appended_key};
+use raftkv_protocol::binary::frame::{self, FrameStep};
+use raftkv_protocol::binary::hello::{
     self, HELLO_BYTES_MAX, Hello, HelloReply, Refused, RefusedCode, Speaker, VERSION_MAX, Welcome,
 };
-use crate::protocol::binary::proof::Greetings;
-use crate::protocol::sniff::{Sniffed, sniff};
-use crate::raft::node_id;
-use crate::server::admission::{Pause, Step};
-use log::{debug, warn};
+use raftkv_protocol::binary::proof::Greetings;
+use raftkv_protocol::sniff::{Sniffed, sniff};
+use raftkv_raft::node_id;
 use std::time::Instant;
 
 /// The other side of a connection.

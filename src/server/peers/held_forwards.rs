@@ -4,9 +4,9 @@
 //! its connection. So its requests wait here, as they might have in the network. They stay in flight at
 //! that peer, which therefore stops reading from its own clients.
 
-use crate::node::Forward;
-use crate::raft::NodeId;
-use crate::util::vec_map::VecMap;
+use raftkv_node::Forward;
+use raftkv_raft::NodeId;
+use raftkv_util::vec_map::VecMap;
 use std::collections::VecDeque;
 
 #[derive(Debug, Default)]

@@ -2,13 +2,13 @@
 
 use super::forward_queue::{ForwardQueue, IN_OUTBOX_BYTES};
 use super::traffic::Traffic;
-use crate::net::{ConnId, Net};
-use crate::node::Standing;
-use crate::protocol::binary::credentials::PublicKey;
-use crate::protocol::binary::frame;
-use crate::protocol::binary::message::Message;
-use crate::raft::{Membership, NodeId};
 use log::{debug, info};
+use raftkv_net::{ConnId, Net};
+use raftkv_node::Standing;
+use raftkv_protocol::binary::credentials::PublicKey;
+use raftkv_protocol::binary::frame;
+use raftkv_protocol::binary::message::Message;
+use raftkv_raft::{Membership, NodeId};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 

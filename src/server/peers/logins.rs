@@ -1,7 +1,7 @@
 //! A node needs a proof unless a client at its address could do everything without a password: on this
 //! machine, or with `--protected-mode no`. That also holds without a secret or certificates.
 //!
-//! There are two proofs ([`credentials`](crate::protocol::binary::credentials) has the messages):
+//! There are two proofs ([`credentials`](raftkv_protocol::binary::credentials) has the messages):
 //!
 //! - **The address.** This node has dialled a member's address, and has found that process there
 //!   ([`call_back`](super::call_back)). This needs no setting and no common state, so it holds for
@@ -18,18 +18,18 @@ use super::Peers;
 use super::call_back::CALLING_BACK;
 use super::handshake::{Met, put_hello, take_frame};
 use super::link::{BRIEF, Evidence};
-use crate::config::Password;
-use crate::kv::{DEFAULT_USER, PasswordHash, User, Users};
-use crate::net::{ConnId, Net};
-use crate::node::{self, Node, Standing};
-use crate::protocol::acl::is_administrator;
-use crate::protocol::binary::credentials::{
+use crate::admission::Pause;
+use raftkv_config::Password;
+use raftkv_kv::{DEFAULT_USER, PasswordHash, User, Users};
+use raftkv_net::{ConnId, Net};
+use raftkv_node::{self as node, Node, Standing};
+use raftkv_protocol::acl::is_administrator;
+use raftkv_protocol::binary::credentials::{
     AwaitedProof, CREDENTIALS_BYTES_MAX, Exchange, ExchangeMessage, NodeCredentials, PublicKey,
 };
-use crate::protocol::binary::hello::{Refused, RefusedCode};
-use crate::protocol::binary::proof::Greetings;
-use crate::raft::{Index, number};
-use crate::server::admission::Pause;
+use raftkv_protocol::binary::hello::{Refused, RefusedCode};
+use raftkv_protocol::binary::proof::Greetings;
+use raftkv_raft::{Index, number};
 use std::time::Instant;
 
 pub(super) const ALREADY_CONNECTED: &str = "the two nodes are connected already";

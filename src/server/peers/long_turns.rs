@@ -7,12 +7,12 @@
 
 use super::Peers;
 use super::link::Link;
-use crate::host;
-use crate::kv::Request;
-use crate::net::Net;
-use crate::node::{Forward, ForwardBody, NodeMessage, Submission};
-use crate::protocol::binary::message::{LONG_TURN_MAX, LongTurn, Message};
-use crate::raft::{self, Membership, NodeId, number};
+use raftkv_host as host;
+use raftkv_kv::Request;
+use raftkv_net::Net;
+use raftkv_node::{Forward, ForwardBody, NodeMessage, Submission};
+use raftkv_protocol::binary::message::{LONG_TURN_MAX, LongTurn, Message};
+use raftkv_raft::{self as raft, Membership, NodeId, number};
 use std::time::{Duration, Instant};
 
 /// A message or an entry of fewer bytes needs no announcement.

@@ -2,8 +2,8 @@
 
 use super::Peers;
 use super::link::Link;
-use crate::net::{ConnId, Net, seconds};
-use crate::raft::NodeId;
+use raftkv_net::{ConnId, Net, seconds};
+use raftkv_raft::NodeId;
 use std::time::{Duration, Instant};
 
 /// How this node reaches another one.

@@ -4,7 +4,7 @@
 //! Anybody who reaches the port can be refused as often as he likes, and for as many reasons as he
 //! can think of. Neither may fill the log.
 
-use crate::util::vec_map::VecMap;
+use raftkv_util::vec_map::VecMap;
 use std::time::{Duration, Instant};
 
 /// Different refusals that are remembered, and so can be logged within `SILENCE`.

@@ -1,20 +1,20 @@
 //! Nodes prove to each other that they know the cluster's secret
-//! ([`proof`](crate::protocol::binary::proof)). It is in a file, which is read again when it changes. So
+//! ([`proof`](raftkv_protocol::binary::proof)). It is in a file, which is read again when it changes. So
 //! a new secret needs no restart.
 
 use super::Peers;
 use super::handshake::{put_hello, take_frame};
-use crate::config::Config;
-use crate::host;
-use crate::net::{ConnId, Net};
-use crate::node;
-use crate::protocol::binary::hello::{HELLO_BYTES_MAX, HelloReply, Refused, RefusedCode};
-use crate::protocol::binary::proof::{Greetings, NONCE_BYTES, Nonce, Proof, Secrets};
-use crate::raft::number;
-use crate::server::admission::Pause;
-use crate::util::text_file::{plain_string, secret_lines};
-use crate::util::watched_files::WatchedFiles;
+use crate::admission::Pause;
 use log::{info, warn};
+use raftkv_config::Config;
+use raftkv_host as host;
+use raftkv_host::text_file::{plain_string, secret_lines};
+use raftkv_host::watched_files::WatchedFiles;
+use raftkv_net::{ConnId, Net};
+use raftkv_node as node;
+use raftkv_protocol::binary::hello::{HELLO_BYTES_MAX, HelloReply, Refused, RefusedCode};
+use raftkv_protocol::binary::proof::{Greetings, NONCE_BYTES, Nonce, Proof, Secrets};
+use raftkv_raft::number;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 

@@ -3,11 +3,11 @@
 use super::Peers;
 use super::forward_queue::{IN_OUTBOX_BYTES, Kind, PEER_ANSWERS_BYTES_MAX};
 use super::link::Link;
-use crate::net::{ConnId, Net};
-use crate::node::{DiskSpace, NodeMessage};
-use crate::protocol::binary::message::{LoadedScript, Message, Publication};
-use crate::protocol::binary::{frame, peer};
-use crate::raft::{self, Bytes, NodeId, number};
+use raftkv_net::{ConnId, Net};
+use raftkv_node::{DiskSpace, NodeMessage};
+use raftkv_protocol::binary::message::{LoadedScript, Message, Publication};
+use raftkv_protocol::binary::{frame, peer};
+use raftkv_raft::{self as raft, Bytes, NodeId, number};
 use std::time::{Duration, Instant};
 
 /// The most of Raft's messages that wait for a node that is no member, in bytes: short answers, and

@@ -4,8 +4,8 @@
 //! numbers, and costs no more memory than the subscriptions do.
 
 use super::Peers;
-use crate::net::Net;
-use crate::protocol::binary::message::{Message, SubscriberCounts, Topic};
+use raftkv_net::Net;
+use raftkv_protocol::binary::message::{Message, SubscriberCounts, Topic};
 use std::collections::BTreeSet;
 
 /// A message ends after the topic that brings it to this length.

@@ -9,12 +9,12 @@
 //! Only a refusal at a member's address counts, because anybody can call under a member's name.
 
 use super::Peers;
-use crate::net::Net;
-use crate::node::{self, Standing};
-use crate::protocol::binary::hello::{Hello, Refused, RefusedCode, Speaker};
-use crate::raft::{Index, Message, Raft, node_id};
-use crate::recover::superseded::{Record, UNKNOWN_MEMBER};
 use log::{info, warn};
+use raftkv_net::Net;
+use raftkv_node::{self as node, Standing};
+use raftkv_protocol::binary::hello::{Hello, Refused, RefusedCode, Speaker};
+use raftkv_raft::{Index, Message, Raft, node_id};
+use raftkv_recover::superseded::{Record, UNKNOWN_MEMBER};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 

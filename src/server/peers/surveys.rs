@@ -1,9 +1,9 @@
 //! The links as surveys and redirected invalidations need them.
 
 use super::Peers;
-use crate::net::Net;
-use crate::protocol::binary::message::{ListenerEvent, Message};
-use crate::raft::{NodeId, number};
+use raftkv_net::Net;
+use raftkv_protocol::binary::message::{ListenerEvent, Message};
+use raftkv_raft::{NodeId, number};
 use std::time::Instant;
 
 /// An invalidation that would fill a member's outbox beyond this names no keys, and so means all.

@@ -3,12 +3,12 @@
 use super::Peers;
 use super::durability::DurableIndexes;
 use super::link::Link;
-use crate::kv::FeatureLevel;
-use crate::net::Net;
-use crate::protocol::binary::message::{MemoryReport, Message, Ping, Topic};
-use crate::protocol::http1::exposition::Decimal;
-use crate::protocol::http1::histogram::{ETCD_ROUND_TRIP_SECONDS, Histogram};
-use crate::raft::{NodeId, number};
+use raftkv_kv::FeatureLevel;
+use raftkv_net::Net;
+use raftkv_protocol::binary::message::{MemoryReport, Message, Ping, Topic};
+use raftkv_protocol::http1::exposition::Decimal;
+use raftkv_protocol::http1::histogram::{ETCD_ROUND_TRIP_SECONDS, Histogram};
+use raftkv_raft::{NodeId, number};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 

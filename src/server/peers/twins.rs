@@ -1,9 +1,9 @@
-//! Which nodes get a connection, besides what [`hello`](crate::protocol::binary::hello) demands of them.
+//! Which nodes get a connection, besides what [`hello`](raftkv_protocol::binary::hello) demands of them.
 
 use super::Peers;
-use crate::node::Standing;
-use crate::protocol::binary::hello::{Refused, RefusedCode};
-use crate::raft::{NodeId, node_id};
+use raftkv_node::Standing;
+use raftkv_protocol::binary::hello::{Refused, RefusedCode};
+use raftkv_raft::{NodeId, node_id};
 use std::time::{Duration, Instant};
 
 /// The most connected nodes that are no members. One more is refused until there is room.

@@ -11,9 +11,9 @@
 //! A copy may end within a record, which then does not count.
 
 use super::JournalSource;
-use crate::raft::payload::{put_payload, read_payload};
-use crate::raft::{Entry, Index};
-use crate::util::codec::{Malformed, Reader, put_sized, put_u64};
+use raftkv_raft::payload::{put_payload, read_payload};
+use raftkv_raft::{Entry, Index};
+use raftkv_util::codec::{Malformed, Reader, put_sized, put_u64};
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::Path;
@@ -27,7 +27,7 @@ const ENTRIES: u8 = 3;
 /// The buffer of a record gets room for entries like its first one, up to this, so that it rarely moves.
 const EXPECTED_BYTES_MAX: usize = 1 << 20;
 
-pub(crate) enum JournalRecord {
+pub enum JournalRecord {
     Piece(Vec<u8>),
     EndOfSnapshot(Index),
     Entries(Vec<Entry>),
@@ -81,7 +81,7 @@ pub(super) fn encode_entries(source: &dyn JournalSource, first: Index) -> Option
     last.map(|last| (end_record(out), last))
 }
 
-pub(crate) struct JournalReader {
+pub struct JournalReader {
     file: BufReader<File>,
     /// The last entry that the records so far include. `None` within the snapshot.
     pub last_index: Option<Index>,

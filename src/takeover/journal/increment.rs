@@ -5,7 +5,7 @@
 //! Save points and `BGSAVE` do not empty it. A job that copies the directory meanwhile could get the old
 //! base and the empty increment, and in Redis those saves leave the directory alone.
 
-use crate::takeover::{KnownFiles, RedisFiles};
+use crate::{KnownFiles, RedisFiles};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 pub(crate) const MARK: &[u8] = b"*1\r\n$39\r\nonly-raftkv-can-load-the-latest-changes\r\n";
 
-pub(crate) fn is_marked(files: &RedisFiles) -> bool {
+pub fn is_marked(files: &RedisFiles) -> bool {
     let path = files.increment();
     path.metadata().is_ok_and(|it| it.len() == MARK.len() as u64)
         && fs::read(path).is_ok_and(|bytes| bytes == MARK)

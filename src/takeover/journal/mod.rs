@@ -10,6 +10,7 @@
 //! one once it has caught up. A journal that cannot be kept current is removed. No call waits for a
 //! sync.
 
+mod applied;
 mod format;
 mod increment;
 mod synced;
@@ -17,15 +18,18 @@ mod synced;
 mod tests;
 mod writer;
 
-pub(crate) use format::{JournalReader, JournalRecord};
-pub(crate) use increment::{MARK, is_marked};
-pub(crate) use synced::is_earlier_journal;
+pub use format::{JournalReader, JournalRecord};
+pub(crate) use increment::MARK;
+pub use increment::is_marked;
+pub use synced::is_earlier_journal;
+
+pub use applied::JournalSource;
 
 use super::RedisFiles;
 use super::saving::{remove, retire_originals, temporary_path};
 use super::syncs::release;
-use crate::raft::{Entry, Index, Position};
-use crate::wal::SnapshotFile;
+use raftkv_raft::Index;
+use raftkv_wal::SnapshotFile;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -40,25 +44,14 @@ const RENEWAL_INTERVAL: Duration = Duration::from_millis(5);
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
-/// The node whose data are copied. Each call returns a bounded part.
-pub(crate) trait JournalSource {
-    fn applied(&self) -> Index;
-    /// About the bytes of all entries that were applied since the start.
-    fn applied_bytes(&self) -> u64;
-    fn newest_snapshot(&self) -> Option<SnapshotFile>;
-    fn snapshot_piece(&self, position: Position, offset: u64) -> Option<Vec<u8>>;
-    /// Passes none if the node no longer has the first.
-    fn read_applied(&self, first: Index, each: &mut dyn FnMut(&Entry));
-}
-
-pub(crate) struct JournalPlace<'a> {
+pub struct JournalPlace<'a> {
     pub files: &'a RedisFiles,
     pub data_dir: &'a Path,
     /// The disk space that the node needs for its own files.
     pub reserved_bytes: u64,
 }
 
-pub(crate) struct Journal {
+pub struct Journal {
     present: Option<Writer>,
     next: Option<Writer>,
     /// The next journal has caught up once, and that part is synced or on its way.

@@ -6,8 +6,8 @@
 //! void.
 
 use super::format::JournalReader;
-use crate::raft::Index;
-use crate::takeover::stamp::identity_of;
+use crate::stamp::identity_of;
+use raftkv_raft::Index;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -37,7 +37,7 @@ fn noted(data_dir: &Path) -> Option<Index> {
 }
 
 /// Whether the journal at `path` lacks entries that the node has synced to its own.
-pub(crate) fn is_earlier_journal(path: &Path, data_dir: &Path) -> bool {
+pub fn is_earlier_journal(path: &Path, data_dir: &Path) -> bool {
     let Some((index, mut reader)) = noted(data_dir).zip(JournalReader::open(path).ok()) else {
         return false;
     };

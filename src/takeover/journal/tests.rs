@@ -1,5 +1,6 @@
 use super::*;
-use crate::raft::Payload;
+use raftkv_raft::Payload;
+use raftkv_raft::{Entry, Position};
 
 const ENTRY_BYTES: usize = 10_000;
 const ENTRIES_PER_RECORD: usize = 10;

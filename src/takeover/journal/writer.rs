@@ -2,10 +2,10 @@
 
 use super::JournalSource;
 use super::format::{self, TITLE};
-use crate::host::aio::SyncKind;
-use crate::raft::Index;
-use crate::takeover::Syncs;
-use crate::wal::SnapshotFile;
+use crate::Syncs;
+use raftkv_host::aio::SyncKind;
+use raftkv_raft::Index;
+use raftkv_wal::SnapshotFile;
 use rustix::fs::{Advice, fadvise, fstatvfs};
 use std::fs::File;
 use std::io::{self, Write};

@@ -9,7 +9,7 @@ mod read;
 
 pub use read::Json;
 
-use crate::util::base64;
+use crate::base64;
 use std::fmt::Write;
 
 /// Fields of a server that are text, even if they only have digits: hexadecimal numbers, and names that

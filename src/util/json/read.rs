@@ -1,7 +1,7 @@
 //! Reads JSON (RFC 8259) from front to back, without building a tree. serde_json checks and decodes each
 //! value, also one that is skipped. No text panics, and the depth of what is skipped costs no stack.
 
-use crate::util::codec::Malformed;
+use crate::codec::Malformed;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 

@@ -22,11 +22,11 @@
 //! equally long, so the block that holds a given byte is found by arithmetic. The header is written when
 //! the payload is complete; until then its place is zero, and the file has a temporary name.
 
-use crate::raft::Position;
-use crate::util::codec::{Malformed, Reader, put_u32, put_u64};
-use crate::wal::active::give_name;
-use crate::wal::jobs::{DiskQueue, Jobs};
-use crate::wal::{Disk, WalError};
+use crate::active::give_name;
+use crate::jobs::{DiskQueue, Jobs};
+use crate::{Disk, WalError};
+use raftkv_raft::Position;
+use raftkv_util::codec::{Malformed, Reader, put_u32, put_u64};
 
 /// Bytes of payload in each block but the last.
 pub const BLOCK_BYTES: usize = 64 << 10;
@@ -83,8 +83,7 @@ pub fn position_in(name: &str) -> Option<Position> {
 }
 
 /// The position that the first bytes of a file claim, if they are those of a snapshot.
-#[cfg(feature = "server")]
-pub(in crate::wal) fn position_in_header(front: &[u8]) -> Option<Position> {
+pub(crate) fn position_in_header(front: &[u8]) -> Option<Position> {
     let mut reader = Reader::new(front.strip_prefix(MAGIC)?.get(8..)?);
     Some(Position { index: reader.u64("index").ok()?, term: reader.u64("term").ok()? })
 }
@@ -147,7 +146,7 @@ impl SnapshotHeader {
     }
 
     /// The same for a file that was renamed.
-    pub(in crate::wal) fn read_named<D: Disk>(
+    pub(crate) fn read_named<D: Disk>(
         disk: &D,
         name: String,
         position: Position,
@@ -212,7 +211,7 @@ impl SnapshotHeader {
         self.read_payload_named(disk, &self.file_name(), offset, bytes_max)
     }
 
-    pub(in crate::wal) fn read_payload_named<D: Disk>(
+    pub(crate) fn read_payload_named<D: Disk>(
         &self,
         disk: &D,
         name: &str,

@@ -14,9 +14,9 @@ pub use file::{
 
 use super::jobs::DiskQueue;
 use super::{Disk, Wal, WalError};
-use crate::raft::Position;
-use crate::util::vec_map::VecMap;
 use file::{SnapshotHeader, SnapshotProblem, SnapshotWriter};
+use raftkv_raft::Position;
+use raftkv_util::vec_map::VecMap;
 
 /// Finished snapshots kept.
 pub const SNAPSHOTS_KEPT: usize = 2;
@@ -182,7 +182,7 @@ impl<D: Disk> Wal<D> {
     }
 
     /// The first half of [`Wal::finish_snapshot`]. [`Wal::poll_snapshot`] is the second.
-    pub(crate) fn seal_snapshot(&mut self, kind: SnapshotKind) -> Result<(), WalError> {
+    pub fn seal_snapshot(&mut self, kind: SnapshotKind) -> Result<(), WalError> {
         self.check_running()?;
         let Some(writer) = self.snapshots.writer(kind) else { return Err(self.none_begun()) };
         let sealed = writer.seal(&mut self.disk);
@@ -190,7 +190,7 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Goes on with the syncs of a snapshot. Returns its file, once it is sealed and durable.
-    pub(crate) fn poll_snapshot(
+    pub fn poll_snapshot(
         &mut self,
         kind: SnapshotKind,
         waits: bool,
@@ -208,7 +208,7 @@ impl<D: Disk> Wal<D> {
     }
 
     /// Whether more of this node's own snapshot would have to wait for the disk.
-    pub(crate) fn has_snapshot_backlog(&self) -> bool {
+    pub fn has_snapshot_backlog(&self) -> bool {
         self.snapshots.own.as_ref().is_some_and(SnapshotWriter::has_backlog)
             && self.disk.is_busy(DiskQueue::OwnSnapshot)
     }

@@ -3,12 +3,12 @@
 use crate::support::documented::{documented, payload_of};
 use crate::support::mem_disk::MemDisk;
 use crate::support::wal_model as model;
-use raftkv::kv::{
+use raftkv_kv::{
     Command, Condition, Expiry, ReadOp, RequestId, StepBuffer, TimeCondition, TimedOp, Transaction,
     TransactionStep, WatchedBuffer, WriteOp,
 };
-use raftkv::protocol::binary::MessageKind;
-use raftkv::protocol::binary::frame::{HEADER_BYTES, MAGIC};
+use raftkv_protocol::binary::MessageKind;
+use raftkv_protocol::binary::frame::{HEADER_BYTES, MAGIC};
 
 pub type Seed = (String, Vec<u8>);
 
@@ -72,8 +72,8 @@ pub fn frames() -> Vec<Seed> {
 pub fn text_commands() -> Vec<Seed> {
     let array = |args: &[&[u8]]| {
         let mut out = Vec::new();
-        raftkv::protocol::redis::resp::put_array(&mut out, args.len());
-        args.iter().for_each(|arg| raftkv::protocol::redis::resp::put_bulk(&mut out, arg));
+        raftkv_protocol::redis::resp::put_array(&mut out, args.len());
+        args.iter().for_each(|arg| raftkv_protocol::redis::resp::put_bulk(&mut out, arg));
         out
     };
     let long = [b'v'; 101];
@@ -286,10 +286,10 @@ pub fn wal_recovery() -> Vec<Seed> {
 
 pub fn snapshot_loading() -> Vec<Seed> {
     let put = |out: &mut Vec<u8>, key: &[u8], expires_at: u64, value: &[u8]| {
-        raftkv::util::codec::put_blob(out, key);
-        raftkv::util::codec::put_u64(out, 5);
-        raftkv::util::codec::put_u64(out, expires_at);
-        raftkv::util::codec::put_blob(out, value);
+        raftkv_util::codec::put_blob(out, key);
+        raftkv_util::codec::put_u64(out, 5);
+        raftkv_util::codec::put_u64(out, expires_at);
+        raftkv_util::codec::put_blob(out, value);
     };
     let mut pairs = Vec::new();
     put(&mut pairs, b"a", 0, b"1");
@@ -405,7 +405,7 @@ pub fn redis_commands() -> Vec<Seed> {
 /// a module, and a function.
 pub fn rdb_files() -> Vec<Seed> {
     let file = include_bytes!("redis-8.rdb");
-    raftkv::kv::rewrite_rdb(file, 1).expect("a sound file");
+    raftkv_kv::rewrite_rdb(file, 1).expect("a sound file");
     // Without its checksum, too.
     let documents = include_bytes!("documents.rdb");
     vec![seed("redis-8", &[file]), seed("documents", &[&documents[..documents.len() - 8], &[0; 8]])]
@@ -475,7 +475,7 @@ pub fn searches() -> Vec<Seed> {
         [("hashes", &hashes), ("documents", &documents), ("aggregations", &aggregations)];
     let seeds = all.map(|(name, lines)| {
         let input = lines.join("\n").replace('^', "\t").into_bytes();
-        let replies = raftkv::kv::replay_searches(&input, u64::MAX);
+        let replies = raftkv_search::replay_searches(&input, u64::MAX);
         assert!(
             !replies.iter().any(|reply| reply.starts_with(b"-")),
             "a query of {name} is refused"

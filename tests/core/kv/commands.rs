@@ -1,8 +1,8 @@
 //! Commands as bytes.
 
 use super::*;
-use raftkv::kv::{EndedLeases, LEASE_ID_MAX, LEASE_TTL_MS_MAX, LeaseChange, UsersChange};
-use raftkv::util::codec::Malformed;
+use raftkv_kv::{EndedLeases, LEASE_ID_MAX, LEASE_TTL_MS_MAX, LeaseChange, UsersChange};
+use raftkv_util::codec::Malformed;
 
 proptest! {
     #[test]

@@ -1,8 +1,8 @@
 //! No command makes the store grow by more than the estimate. Otherwise a limit would not hold.
 
 use super::*;
-use raftkv::kv::ITEM_BYTES;
-use raftkv::protocol::redis::store_request;
+use raftkv_kv::ITEM_BYTES;
+use raftkv_protocol::redis::store_request;
 
 proptest! {
     /// Promise: A full store refuses growth, accepts deletes, and recovers.
@@ -74,7 +74,7 @@ fn a_command_that_depends_on_the_time_grows_if_it_writes_a_value() {
 #[test]
 fn the_estimate_holds_in_a_database_that_was_never_used() {
     let words: [&[u8]; 7] = [b"mset", b"a", b"1", b"b", b"2", b"c", b"3"];
-    let Some(raftkv::kv::Request::Write { command }) = store_request(5, &words) else {
+    let Some(raftkv_kv::Request::Write { command }) = store_request(5, &words) else {
         panic!("it is a write")
     };
     let Ok(Command::Write { op, .. }) = Command::decode(&command) else { panic!("it is valid") };

@@ -3,7 +3,7 @@
 use super::machine::{Step, log_of, step};
 use super::transactions::{read, run};
 use super::*;
-use raftkv::kv::{Change, ChangeRef, FreeBudget, Loader, STEP_ANSWER_BYTES};
+use raftkv_kv::{Change, ChangeRef, FreeBudget, Loader, STEP_ANSWER_BYTES};
 use std::collections::BTreeMap;
 
 type Pairs = BTreeMap<Vec<u8>, Vec<u8>>;
@@ -243,7 +243,7 @@ fn a_flush_of_more_buffers_than_the_history_may_hold_leaves_none() {
     // The history holds this buffer already, and forgets it first.
     delete_at(&mut machine, "0");
     let flushed = apply(&mut machine, Command::Write { request: None, op: WriteOp::Flush }).index;
-    let end_turn = |machine: &mut Machine| machine.free_some(raftkv::kv::FreeBudget::of(1, 1));
+    let end_turn = |machine: &mut Machine| machine.free_some(raftkv_kv::FreeBudget::of(1, 1));
     end_turn(&mut machine);
     assert!(machine.history().first() < flushed, "streams get the changes of that turn");
     end_turn(&mut machine);
@@ -464,7 +464,7 @@ fn an_undone_transaction_that_filled_half_the_history_leaves_the_other_half() {
 fn the_limit_stays_with_a_leaders_snapshot_and_in_a_new_cluster() {
     let (mut installed, mut founded) = (Machine::default(), limited());
     installed.free_slowly(limited());
-    founded.begin_cluster(1, raftkv::raft::Membership::of_voters([1]).into());
+    founded.begin_cluster(1, raftkv_raft::Membership::of_voters([1]).into());
     for mut machine in [installed, founded] {
         for _ in 0..100 {
             put_at(&mut machine, "k", &vec![b'x'; MIB / 4]);

@@ -1,7 +1,7 @@
 //! Leases in the state: all keys of one go together, and only with it.
 
 use super::*;
-use raftkv::kv::{
+use raftkv_kv::{
     EndedLeases, FIRST_LEVEL, LARGE_LEVEL, LEASE_KEYS_MAX, LEASES_MAX, LeaseChange, LeaseId,
     Loader, USERS_LEVEL,
 };

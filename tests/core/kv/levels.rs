@@ -1,9 +1,9 @@
 //! The feature level of entries with Redis commands, and entries that this version does not understand.
 
 use super::*;
-use raftkv::kv::{FailureCode, Limits, NEWEST_LEVEL, Request};
-use raftkv::protocol::redis::store_request;
-use raftkv::raft::Membership;
+use raftkv_kv::{FailureCode, Limits, NEWEST_LEVEL, Request};
+use raftkv_protocol::redis::store_request;
+use raftkv_raft::Membership;
 
 const HGETEX: &str = "HGETEX h PXAT 1 FIELDS 1 f";
 

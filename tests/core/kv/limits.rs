@@ -1,7 +1,7 @@
 //! A key or value that is too long is refused, wherever a request has it.
 
 use super::*;
-use raftkv::kv::{Failure, FailureCode, Limits, Range, Request};
+use raftkv_kv::{Failure, FailureCode, Limits, Range, Request};
 use std::collections::BTreeSet;
 
 const LIMITS: Limits = Limits { key_bytes_max: 10, value_bytes_max: 20 };

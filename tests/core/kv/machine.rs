@@ -1,8 +1,8 @@
 //! Entries go in, outcomes come out, and both are the same on every node.
 
 use super::*;
-use raftkv::kv::{LOOK_AHEAD_KEYS, NEWEST_LEVEL};
-use raftkv::raft::Membership;
+use raftkv_kv::{LOOK_AHEAD_KEYS, NEWEST_LEVEL};
+use raftkv_raft::Membership;
 
 #[test]
 fn an_entry_that_is_no_command_is_an_error_and_changes_nothing() {

@@ -1,7 +1,7 @@
 //! The entry of `PUBLISH`, as feature level 9 has first written it.
 
-use raftkv::kv::{Command, Machine, Outcome};
-use raftkv::raft::{Entry, Payload};
+use raftkv_kv::{Command, Machine, Outcome};
+use raftkv_raft::{Entry, Payload};
 
 /// Command 23, a stamp, database 0, kind 4, the channel and the message.
 const PUBLISH: &[u8] = b"\x17\0\0\0\0\0\0\0\x05\0\x04\0\0\0\x04news\0\0\0\x02hi";

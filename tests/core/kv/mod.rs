@@ -28,12 +28,12 @@ mod work;
 
 use model::{Model, answer_bytes, assert_same};
 use proptest::prelude::*;
-use raftkv::kv::{
+use raftkv_kv::{
     BUFFER_BYTES_MIN, Blobs, Command, Condition, EntryMoment, Executed, Expiry, Found, Machine,
     Outcome, ReadOp, Refusal, RequestId, SESSION_VALUE_BYTES_MAX, Stay, StepBuffer, StepOutcome,
     Store, TimeCondition, TimedOp, Transaction, TransactionStep, WatchedBuffer, WriteOp,
 };
-use raftkv::raft::{Entry, Index, Payload};
+use raftkv_raft::{Entry, Index, Payload};
 use std::collections::BTreeMap;
 
 pub fn put<'a>(key: &'a str, value: &'a str) -> WriteOp<'a> {

@@ -1,7 +1,7 @@
 //! Reads of several keys, compared with the simplest implementation.
 
 use super::*;
-use raftkv::kv::{Budget, Failure, FailureCode, Found, Limits, Range, ReadOp, glob};
+use raftkv_kv::{Budget, Failure, FailureCode, Found, Limits, Range, ReadOp, glob};
 use std::rc::Rc;
 
 /// The simplest matcher: it tries everything.
@@ -40,7 +40,7 @@ fn read(store: &Store, op: &ReadOp) -> Result<Found, Failure> {
 fn carry_out(store: &Store, range: Range) -> (Vec<String>, Option<Rc<[u8]>>) {
     match read(store, &ReadOp::Range(range)) {
         Ok(Found::Keys { items, next }) => {
-            let text = |item: &raftkv::kv::Value| String::from_utf8(item.to_vec()).expect("text");
+            let text = |item: &raftkv_kv::Value| String::from_utf8(item.to_vec()).expect("text");
             (items.iter().map(text).collect(), next)
         }
         other => panic!("{other:?}"),
@@ -215,7 +215,7 @@ fn the_estimate_of_a_writes_answer_is_not_far_from_its_length() {
 
 #[test]
 fn what_was_read_is_the_same_after_its_way_to_the_client() {
-    let text = |text: &str| raftkv::kv::Value::from(text.as_bytes());
+    let text = |text: &str| raftkv_kv::Value::from(text.as_bytes());
     for found in [
         Found::Values(vec![Some(text("a")), None]),
         Found::Lengths(vec![Some(3), None]),
@@ -230,7 +230,7 @@ fn what_was_read_is_the_same_after_its_way_to_the_client() {
     ] {
         let mut bytes = Vec::new();
         found.encode(&mut bytes);
-        assert_eq!(Found::read(&mut raftkv::util::codec::Reader::new(&bytes)), Ok(found));
+        assert_eq!(Found::read(&mut raftkv_util::codec::Reader::new(&bytes)), Ok(found));
     }
 }
 

@@ -1,7 +1,7 @@
 //! The entry that puts back a popped element, as feature level 9 has first written it.
 
-use raftkv::kv::{Machine, Outcome};
-use raftkv::raft::{Entry, Payload};
+use raftkv_kv::{Machine, Outcome};
+use raftkv_raft::{Entry, Payload};
 
 /// Command 44, a length, no holder or index, database 0, the key, its head, no other list, no earlier
 /// return, and one element.

@@ -1,7 +1,7 @@
 //! Roles of users, as clients of etcd make them.
 
 use super::apply;
-use raftkv::kv::{
+use raftkv_kv::{
     AuthAction, AuthChange, Command, KeyAccess, Loader, Machine, Outcome, Permission, Refusal,
     User, UserError, UsersChange,
 };

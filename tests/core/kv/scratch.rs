@@ -1,7 +1,7 @@
 //! A small state in which scripts try out their commands.
 
 use super::*;
-use raftkv::kv::LeaseChange;
+use raftkv_kv::LeaseChange;
 
 #[test]
 fn a_scratch_has_an_item_as_it_is_elsewhere_with_its_lease() {

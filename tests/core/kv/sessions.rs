@@ -1,7 +1,7 @@
 //! Exactly-once execution (Raft thesis 6.3).
 
 use super::*;
-use raftkv::kv::{Loader, SESSIONS_MAX, Seen, Sessions};
+use raftkv_kv::{Loader, SESSIONS_MAX, Seen, Sessions};
 
 #[test]
 fn a_session_is_named_by_the_index_that_opened_it() {

@@ -2,8 +2,8 @@
 
 use super::machine::{log_of, step};
 use super::*;
-use raftkv::kv::{FreeBudget, LeaseChange, Loader, UsersChange};
-use raftkv::raft::{INDEX_MAX, Membership};
+use raftkv_kv::{FreeBudget, LeaseChange, Loader, UsersChange};
+use raftkv_raft::{INDEX_MAX, Membership};
 use std::rc::Rc;
 
 /// Takes the whole snapshot in pieces of this size.
@@ -21,7 +21,7 @@ pub(super) fn take(machine: &mut Machine, piece_bytes: usize) -> Vec<u8> {
 pub(super) fn load(
     bytes: &[u8],
     piece_bytes: usize,
-) -> Result<Machine, raftkv::util::codec::Malformed> {
+) -> Result<Machine, raftkv_util::codec::Malformed> {
     let mut loader = Loader::default();
     for piece in bytes.chunks(piece_bytes) {
         loader.feed(piece)?;

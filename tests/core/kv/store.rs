@@ -1,7 +1,7 @@
 //! The store against a model, its digest, and integers.
 
 use super::*;
-use raftkv::kv::parse_integer;
+use raftkv_kv::parse_integer;
 use std::collections::HashMap;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -254,7 +254,7 @@ fn a_state_shows_its_keys_and_values() {
     let shown = format!("{:?}", store_of(&[("name", "AB")]));
     assert!(shown.contains("name") && shown.contains("[65, 66]"), "{shown}");
     assert!(shown.contains("History { .. }") && shown.contains("meter: Meter"), "not the state");
-    assert_ne!(raftkv::kv::Value::from(*b"a"), raftkv::kv::Value::from(*b"b"));
+    assert_ne!(raftkv_kv::Value::from(*b"a"), raftkv_kv::Value::from(*b"b"));
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Expiry: only the times that leaders stamp count.
 
 use super::*;
-use raftkv::kv::{EXPIRED_PER_ENTRY_MAX, EXPIRES_AT_MAX, Limits, Loader, Request};
-use raftkv::raft::Bytes;
+use raftkv_kv::{EXPIRED_PER_ENTRY_MAX, EXPIRES_AT_MAX, Limits, Loader, Request};
+use raftkv_raft::Bytes;
 
 fn timed(machine: &mut Machine, stamp: u64, op: TimedOp<'_>) -> Outcome {
     apply(machine, Command::Write { request: None, op: WriteOp::Timed { stamp, op } }).outcome

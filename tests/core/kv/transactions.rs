@@ -1,7 +1,7 @@
 //! Transactions: all or nothing, in one entry. A flush in a transaction may have to be undone.
 
 use super::*;
-use raftkv::kv::{FreeBudget, Limits, Loader, Request, STEPS_MAX};
+use raftkv_kv::{FreeBudget, Limits, Loader, Request, STEPS_MAX};
 use std::ops::Range;
 
 const ANSWER_BYTES_MAX: u32 = 10_000;
@@ -263,7 +263,7 @@ fn transactions_are_limited_in_steps_and_watched_keys_and_answers() {
 fn each_step_counts_as_16_bytes_and_its_values() {
     let keys = || vec![b"a"[..].into(), b"none"[..].into()];
     let range = |keys_max, partial, with_values| {
-        ReadOp::Range(raftkv::kv::Range {
+        ReadOp::Range(raftkv_kv::Range {
             start: b""[..].into(),
             end: None,
             reverse: false,

@@ -1,7 +1,7 @@
 //! Users in the state machine: rules as in Redis, all or none, and the same after a snapshot.
 
 use super::apply;
-use raftkv::kv::{
+use raftkv_kv::{
     AuthAction, AuthChange, Command, KeyAccess, Loader, Machine, Outcome, Refusal, Rule, Store,
     User, UserError, Users, UsersChange,
 };

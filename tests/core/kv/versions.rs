@@ -1,8 +1,8 @@
 //! When each key was made, and how often it was changed since.
 
 use super::*;
-use raftkv::kv::{KeyStat, Loader, USERS_LEVEL};
-use raftkv::raft::Membership;
+use raftkv_kv::{KeyStat, Loader, USERS_LEVEL};
+use raftkv_raft::Membership;
 
 /// The next entry says on what level the members agree.
 pub(super) fn agree(machine: &mut Machine, level: u16) {

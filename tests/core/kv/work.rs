@@ -3,7 +3,7 @@
 
 use super::transactions::{read, write};
 use super::*;
-use raftkv::kv::{FreeBudget, Needs};
+use raftkv_kv::{FreeBudget, Needs};
 
 const MIB: usize = 1024 * 1024;
 
@@ -123,7 +123,7 @@ fn the_cost_of_searches_in_a_transaction_is_known_before() {
         work_of(&mut machine, put(&format!("key-{key}"), "v"));
     }
     let search = || {
-        Part::Read(ReadOp::Range(raftkv::kv::Range {
+        Part::Read(ReadOp::Range(raftkv_kv::Range {
             start: b"".as_slice().into(),
             end: None,
             reverse: false,
@@ -250,7 +250,7 @@ fn the_estimate_of_a_search_is_little_more_than_its_steps() {
         work_of(&mut machine, put(&format!("{number:060}"), "1"));
     }
     let search = |pattern: Option<&[u8]>, keys_max| {
-        ReadOp::Range(raftkv::kv::Range {
+        ReadOp::Range(raftkv_kv::Range {
             start: b""[..].into(),
             end: None,
             reverse: false,
@@ -266,7 +266,7 @@ fn the_estimate_of_a_search_is_little_more_than_its_steps() {
         (search(Some(b"*123456789"), 5000), 1000 * (32 + 60 * 10)),
     ] {
         let known = op.search_work(machine.store());
-        let mut budget = raftkv::kv::Budget::of(1_000_000);
+        let mut budget = raftkv_kv::Budget::of(1_000_000);
         op.carry_out(machine.store(), &mut budget, 0, 0).expect("it is not too much");
         assert_eq!(budget.worked(), steps);
         assert!(steps <= known && known <= steps * 11 / 10, "{steps}, the estimate was {known}");
@@ -310,7 +310,7 @@ fn the_estimate_counts_a_first_append_as_one_pass_and_a_search_with_the_key_afte
     for key in ["a", "b", "c"] {
         work_of(&mut machine, put(key, "1"));
     }
-    let search = ReadOp::Range(raftkv::kv::Range {
+    let search = ReadOp::Range(raftkv_kv::Range {
         start: b""[..].into(),
         end: None,
         reverse: false,

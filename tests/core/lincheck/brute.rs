@@ -1,6 +1,6 @@
 //! The definition itself: tries every order of a few operations. It shares no code with the checker.
 
-use raftkv::linearizable::{Call, Op, Res};
+use raftkv_linearizable::{Call, Op, Res};
 
 /// What a register does, as simply as possible.
 pub fn apply(value: &mut Option<Vec<u8>>, call: &Call) -> Res {

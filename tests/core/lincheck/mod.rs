@@ -5,7 +5,7 @@ mod brute;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
-use raftkv::linearizable::{self, Call, Evidence, Op, Res, STATES_MAX, Violation};
+use raftkv_linearizable::{self as linearizable, Call, Evidence, Op, Res, STATES_MAX, Violation};
 use std::cell::Cell;
 
 // ---------------------------------------------------------------- short names for histories

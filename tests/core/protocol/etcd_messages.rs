@@ -1,23 +1,23 @@
 //! Messages of etcd's API: what clients read in an answer, what a request means, and how a call ends.
 
-use raftkv::kv::{
+use raftkv_kv::{
     AuthAction, AuthChange, Command, Failure, FailureCode, Machine, STORE_IS_FULL,
     USERS_HAVE_CHANGED, UsersChange,
 };
-use raftkv::protocol::etcd::answers::{
+use raftkv_protocol::etcd::answers::{
     EtcdMember, NO_WATCH, StatusAnswer, WatchAnswer, put_alarm, put_auth_status, put_hash,
     put_leader, put_leader_key, put_lease, put_leases, put_lock, put_snapshot, put_time_to_live,
     put_token,
 };
-use raftkv::protocol::etcd::requests::{
+use raftkv_protocol::etcd::requests::{
     AlarmRequest, CompactRequest, LeaderKey, LeaseTimeToLive, WatchCreate, WatchRequest,
     requested_bytes, requested_number,
 };
-use raftkv::protocol::etcd::{
+use raftkv_protocol::etcd::{
     Code, Method, RpcStatus, auth, from_json, revision_in, status_of_failure,
     status_of_member_failure, to_json,
 };
-use raftkv::raft::{ChangeError, Entry, Payload};
+use raftkv_raft::{ChangeError, Entry, Payload};
 
 /// The request with this meaning, as a client sends it.
 fn request(method: Method, json: &str) -> Vec<u8> {
@@ -383,9 +383,9 @@ fn a_watch_may_ask_to_hear_of_progress() {
 fn fields_that_a_request_does_not_have_are_ignored() {
     for field in 2..20 {
         let mut request = Vec::new();
-        raftkv::util::protobuf::put_number(&mut request, 1, 77);
-        raftkv::util::protobuf::put_number(&mut request, field, 5);
-        raftkv::util::protobuf::put_bytes(&mut request, field, b"x");
+        raftkv_util::protobuf::put_number(&mut request, 1, 77);
+        raftkv_util::protobuf::put_number(&mut request, field, 5);
+        raftkv_util::protobuf::put_bytes(&mut request, field, b"x");
         assert_eq!(requested_number(&request), Ok(77), "field {field}");
     }
 }

@@ -1,7 +1,7 @@
 //! HTTP/2 from a client that goes to the limits of the specification (RFC 9113, and RFC 7541 for
 //! headers).
 
-use raftkv::protocol::http2::{HEADERS_BYTES_MAX, Http2, Http2Event, Http2Step, PREFACE};
+use raftkv_protocol::http2::{HEADERS_BYTES_MAX, Http2, Http2Event, Http2Step, PREFACE};
 
 // Types of frames.
 const DATA: u8 = 0;

@@ -3,9 +3,9 @@
 use crate::support::streams::{Asked, cut_requests};
 use proptest::collection::vec;
 use proptest::prelude::*;
-use raftkv::protocol::acl::Credentials;
-use raftkv::protocol::http1::exposition::{Buckets, Decimal, Exposition};
-use raftkv::protocol::http1::{
+use raftkv_protocol::acl::Credentials;
+use raftkv_protocol::http1::exposition::{Buckets, Decimal, Exposition};
+use raftkv_protocol::http1::{
     AfterAnswer, HEAD_BYTES_MAX, HttpBody, HttpRequest, PLAIN_TEXT, Response, Status, is_request,
     parts_of_response, put_chunk, put_error, put_json_head, put_refusal,
 };

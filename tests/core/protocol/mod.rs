@@ -9,8 +9,8 @@ mod parsers;
 mod redis;
 mod wire;
 
-use raftkv::kv::Limits;
-use raftkv::protocol::redis::{Action, Call, Local};
+use raftkv_kv::Limits;
+use raftkv_protocol::redis::{Action, Call, Local};
 
 /// What a server makes of a Redis command. `words` begins with its name.
 fn action_of(words: &[&[u8]], limits: &Limits) -> Action {

@@ -5,19 +5,19 @@ use super::action_of;
 use crate::support::streams::{Cut, FRAME_LIMIT, Said, TEXT_LIMITS, cut_commands, cut_frames};
 use proptest::collection::vec;
 use proptest::prelude::*;
-use raftkv::kv::Request;
-use raftkv::protocol::Limits;
-use raftkv::protocol::binary::client::{RequestBody, RequestFrame, request_id};
-use raftkv::protocol::binary::frame::{
+use raftkv_kv::Request;
+use raftkv_protocol::Limits;
+use raftkv_protocol::binary::client::{RequestBody, RequestFrame, request_id};
+use raftkv_protocol::binary::frame::{
     FrameError, FrameStep, HEADER_BYTES, MAGIC, OVERSIZED_HEAD_BYTES, SKIP_BYTES_MAX, next_frame,
     put_frame,
 };
-use raftkv::protocol::redis::Action;
-use raftkv::protocol::redis::resp::{
+use raftkv_protocol::redis::Action;
+use raftkv_protocol::redis::resp::{
     self, MULTIBULK_COUNT_MAX, TextLimits, TextStep, Version, leading_gets, next_command,
     put_array, put_bulk,
 };
-use raftkv::protocol::sniff::{Sniffed, sniff};
+use raftkv_protocol::sniff::{Sniffed, sniff};
 
 // ---------------------------------------------------------------- keys of the next GETs
 

@@ -2,7 +2,7 @@
 //! the pages have every message, code and outcome.
 
 use crate::support::documented::{CLIENTS, PEERS, documented, payload_of};
-use raftkv::kv::{
+use raftkv_kv::{
     Answer, AuthAction, AuthChange, BackupPart, BackupRequest, Blobs, Change, Command, Condition,
     EndedLeases, EtcdError, EtcdTxn, Expiry, Failure, FailureCode, Found, FoundLease, Key, KeyStat,
     LeaderHint, LeaseChange, LeaseRequest, Machine, MemberRequest, Outcome, READ_KEYS_MAX, Range,
@@ -10,21 +10,21 @@ use raftkv::kv::{
     StepOutcome, TimeCondition, TimedOp, Transaction, TransactionStep, UserError, UsersChange,
     WatchedBuffer, WriteOp,
 };
-use raftkv::node::{Applicant, DiskSpace, NodeMessage, Standing};
-use raftkv::protocol::Limits;
-use raftkv::protocol::binary::changes::Streamed;
-use raftkv::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
-use raftkv::protocol::binary::forward::{of_fields, request_field};
-use raftkv::protocol::binary::frame::{MAGIC, SKIP_BYTES_MAX, put_frame};
-use raftkv::protocol::binary::hello::{
+use raftkv_node::{Applicant, DiskSpace, NodeMessage, Standing};
+use raftkv_protocol::Limits;
+use raftkv_protocol::binary::changes::Streamed;
+use raftkv_protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
+use raftkv_protocol::binary::forward::{of_fields, request_field};
+use raftkv_protocol::binary::frame::{MAGIC, SKIP_BYTES_MAX, put_frame};
+use raftkv_protocol::binary::hello::{
     HELLO_BYTES_MAX, Hello, HelloReply, NAME_BYTES_MAX, REASON_BYTES_MAX, Refused, RefusedCode,
     Speaker, Welcome,
 };
-use raftkv::protocol::binary::proof::{Greetings, Proof, Secrets};
-use raftkv::protocol::binary::{MessageKind, peer};
-use raftkv::protocol::binary::{PEER_FRAME_BYTES_MAX, client_frame_bytes_max};
-use raftkv::protocol::redis::resp::{ARGUMENTS_MAX, INLINE_BYTES_MAX, MULTIBULK_COUNT_MAX};
-use raftkv::raft::{AppendOutcome, Entry, Member, Membership, Message, Payload, node_id};
+use raftkv_protocol::binary::proof::{Greetings, Proof, Secrets};
+use raftkv_protocol::binary::{MessageKind, peer};
+use raftkv_protocol::binary::{PEER_FRAME_BYTES_MAX, client_frame_bytes_max};
+use raftkv_protocol::redis::resp::{ARGUMENTS_MAX, INLINE_BYTES_MAX, MULTIBULK_COUNT_MAX};
+use raftkv_raft::{AppendOutcome, Entry, Member, Membership, Message, Payload, node_id};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;

@@ -1,10 +1,10 @@
 //! A client copies a snapshot from the disk, piece by piece.
 
 use super::*;
-use raftkv::kv::{BackupPart, BackupRequest, Loader};
-use raftkv::raft::{Index, Position, Term};
-use raftkv::replica::write_first_snapshot;
-use raftkv::wal::{SnapshotKind, Wal};
+use raftkv_kv::{BackupPart, BackupRequest, Loader};
+use raftkv_raft::{Index, Position, Term};
+use raftkv_replica::write_first_snapshot;
+use raftkv_wal::{SnapshotKind, Wal};
 
 /// The index and term of the snapshot, and its length.
 fn begin(replica: &mut Replica<MemDisk>) -> (Index, Term, u64) {

@@ -3,8 +3,8 @@
 
 use super::*;
 use crate::support::common::core::{accepted, accepted_in_round, entries};
-use raftkv::protocol::binary::forward::of_fields;
-use raftkv::raft::{AppendOutcome, Entry, Index, Payload};
+use raftkv_protocol::binary::forward::of_fields;
+use raftkv_raft::{AppendOutcome, Entry, Index, Payload};
 
 /// The first index at which replicas compare their states.
 const POINT: Index = 512;

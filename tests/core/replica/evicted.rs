@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::support::common::core::{accepted, entries_of, rejected};
-use raftkv::raft::{Entry, Index, Position};
-use raftkv::replica::ReplicaError;
-use raftkv::wal::WalError;
+use raftkv_raft::{Entry, Index, Position};
+use raftkv_replica::ReplicaError;
+use raftkv_wal::WalError;
 
 /// How much log stays in memory, and how much of it is between two snapshots.
 const LOG_BYTES: usize = 32 << 10;
@@ -190,7 +190,7 @@ fn another_leader_can_replace_entries_that_a_start_left_on_disk() {
             let (key, value) = (format!("k{index}"), value(term as u8));
             let op = WriteOp::Put { key: key.as_bytes(), value: &value };
             let bytes = Command::Write { request: None, op }.to_bytes();
-            Entry { term, index, payload: raftkv::raft::Payload::Command(bytes.into()) }
+            Entry { term, index, payload: raftkv_raft::Payload::Command(bytes.into()) }
         };
         indexes.map(command).collect()
     };
@@ -232,7 +232,7 @@ fn a_leader_ends_if_it_cannot_read_entries_that_it_has_not_applied() {
     let disk = MemDisk::default();
     let mut replica = follower(&disk);
     let Request::Write { command } = put("k", &[7; VALUE_BYTES]) else { unreachable!("it writes") };
-    let payload = raftkv::raft::Payload::Command(command);
+    let payload = raftkv_raft::Payload::Command(command);
     let entries = (1..=100).map(|index| Entry { term: 1, index, payload: payload.clone() });
     hear(&mut replica, append(1, (0, 0), 0, entries.collect()));
     turn(&mut replica);

@@ -3,10 +3,10 @@
 use super::snapshots::{Source, piece};
 use super::*;
 use crate::support::mem_disk::DISK_FAILS;
-use raftkv::node::Unreadable;
-use raftkv::replica::ReplicaError;
-use raftkv::util::codec::Malformed;
-use raftkv::wal::WalError;
+use raftkv_node::Unreadable;
+use raftkv_replica::ReplicaError;
+use raftkv_util::codec::Malformed;
+use raftkv_wal::WalError;
 
 /// The replica ends with the first error of the disk. Returns its text.
 fn fails<D: Disk>(replica: &mut Replica<D>) -> String {

@@ -5,10 +5,10 @@ use super::small_disk::SmallDisk;
 use super::*;
 use crate::support::common::core::{accepted, append, entry};
 use crate::support::mem_disk::MemDisk;
-use raftkv::kv::Outcome;
-use raftkv::node::Forward;
-use raftkv::node::{DiskSpace, NodeMessage, Ticket};
-use raftkv::raft::{Bytes, Entry, NodeId, Payload};
+use raftkv_kv::Outcome;
+use raftkv_node::Forward;
+use raftkv_node::{DiskSpace, NodeMessage, Ticket};
+use raftkv_raft::{Bytes, Entry, NodeId, Payload};
 use std::cell::RefCell;
 
 fn is_refused(answer: &Answer) -> bool {

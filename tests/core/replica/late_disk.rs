@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::support::common::core::accepted;
-use raftkv::kv::MemberRequest;
-use raftkv::raft::Waits;
+use raftkv_kv::MemberRequest;
+use raftkv_raft::Waits;
 
 const LATE: Waits = Waits { sending: false, own_disk: true };
 const SNAPSHOT_LOG_BYTES: usize = 4 << 10;

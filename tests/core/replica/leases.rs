@@ -1,11 +1,11 @@
 //! When a leader ends leases, in ticks of 10 ms.
 
 use super::*;
-use raftkv::kv::{
+use raftkv_kv::{
     Condition, EndedLeases, Expiry, Found, FoundLease, LeaseChange, LeaseId, LeaseRequest,
     MemberRequest, NEWEST_LEVEL, TimedOp,
 };
-use raftkv::raft::{AppendOutcome, Entry, Payload};
+use raftkv_raft::{AppendOutcome, Entry, Payload};
 
 const TTL_MS: u64 = 500;
 const TTL_TICKS: u64 = 50;

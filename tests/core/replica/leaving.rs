@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::support::common;
-use raftkv::wal::LEAVE_FILE;
+use raftkv_wal::LEAVE_FILE;
 
 /// An operator asks for it with a file.
 fn wish(disk: &mut MemDisk) {
@@ -40,7 +40,7 @@ fn a_removed_node_leaves_an_empty_folder_and_writes_nothing_more() {
     replica.leave_folder().expect("a disk that works");
     assert!(disk.files().is_empty(), "{:?}", disk.files().keys());
     let entry = common::core::entry(1, 1);
-    let noop = raftkv::raft::Entry { payload: raftkv::raft::Payload::Noop, ..entry };
+    let noop = raftkv_raft::Entry { payload: raftkv_raft::Payload::Noop, ..entry };
     hear(&mut replica, append(1, (0, 0), 0, vec![noop]));
     assert!(replica.flush_turn(Waits::default(), |_, _| {}).is_err());
 }

@@ -4,9 +4,9 @@
 use super::*;
 use crate::support::lies::{self, Seen};
 use fastrand::Rng;
-use raftkv::kv::Machine;
-use raftkv::node::Applicant;
-use raftkv::raft::{Entry, INDEX_JUMP_MAX, Index, Member, Membership, Payload, node_id};
+use raftkv_kv::Machine;
+use raftkv_node::Applicant;
+use raftkv_raft::{Entry, INDEX_JUMP_MAX, Index, Member, Membership, Payload, node_id};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 const RUNS: u64 = 2000;

@@ -17,13 +17,13 @@ mod transfers;
 
 use crate::support::common::core::{append, config, pre_vote, vote};
 use crate::support::mem_disk::MemDisk;
-use raftkv::kv::{Answer, Command, FailureCode, Limits, Request, WriteOp};
-use raftkv::node::{self, NodeMessage, Peer, Routing, Standing, TurnOutput};
-use raftkv::protocol::binary::hello::VERSION_MAX;
-use raftkv::raft::Waits;
-use raftkv::raft::{Message, NodeId};
-use raftkv::replica::Replica;
-use raftkv::wal::{Disk, WalConfig};
+use raftkv_kv::{Answer, Command, FailureCode, Limits, Request, WriteOp};
+use raftkv_node::{self as node, NodeMessage, Peer, Routing, Standing, TurnOutput};
+use raftkv_protocol::binary::hello::VERSION_MAX;
+use raftkv_raft::Waits;
+use raftkv_raft::{Message, NodeId};
+use raftkv_replica::Replica;
+use raftkv_wal::{Disk, WalConfig};
 use std::collections::BTreeMap;
 
 const SEGMENT_BYTES: u64 = 16 << 10;

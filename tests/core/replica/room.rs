@@ -3,9 +3,9 @@
 use super::small_disk::SmallDisk;
 use super::snapshots::{Source, piece};
 use super::*;
-use raftkv::kv::BackupRequest;
-use raftkv::node::DiskSpace;
-use raftkv::wal::{BLOCK_BYTES, SnapshotKind};
+use raftkv_kv::BackupRequest;
+use raftkv_node::DiskSpace;
+use raftkv_wal::{BLOCK_BYTES, SnapshotKind};
 
 fn tick(replica: &mut Replica<SmallDisk>) {
     replica.inputs().tick();
@@ -237,8 +237,8 @@ fn a_large_state_gets_half_as_many_snapshots_on_a_disk_with_space_to_spare() {
 fn the_reserve_makes_room_for_a_mark_of_damage() {
     let mut disk = SmallDisk::of(1 << 20);
     disk.frees_slowly = true;
-    let config = raftkv::wal::WalConfig { segment_bytes: 4096, salt_seed: 1 };
-    let (mut wal, _) = raftkv::wal::Wal::open(disk.clone(), config).unwrap();
+    let config = raftkv_wal::WalConfig { segment_bytes: 4096, salt_seed: 1 };
+    let (mut wal, _) = raftkv_wal::Wal::open(disk.clone(), config).unwrap();
     disk.leave_room(0);
     wal.void("a test").unwrap();
     assert!(disk.mem.has_durably("damaged"));

@@ -1,7 +1,7 @@
 //! A disk of a fixed size.
 
 use crate::support::mem_disk::MemDisk;
-use raftkv::wal::Disk;
+use raftkv_wal::Disk;
 use std::cell::Cell;
 use std::io;
 use std::path::PathBuf;

@@ -1,9 +1,9 @@
 //! A follower gets the pieces of a leader's snapshot in any order, twice, late, or not all.
 
 use super::*;
-use raftkv::kv::Machine;
-use raftkv::raft::{Distrust, Position, Term};
-use raftkv::wal::{SnapshotFile, SnapshotKind, Wal};
+use raftkv_kv::Machine;
+use raftkv_raft::{Distrust, Position, Term};
+use raftkv_wal::{SnapshotFile, SnapshotKind, Wal};
 
 const PIECE_BYTES: usize = 9000;
 

@@ -1,8 +1,8 @@
 //! Only the leader's clock counts, at the moment of the proposal.
 
 use super::*;
-use raftkv::kv::{Condition, Expiry, Found, Outcome, ReadOp, Stay, TimeCondition, TimedOp};
-use raftkv::raft::{Entry, Payload};
+use raftkv_kv::{Condition, Expiry, Found, Outcome, ReadOp, Stay, TimeCondition, TimedOp};
+use raftkv_raft::{Entry, Payload};
 
 /// `stamp` is what the client sends. The leader must replace it.
 fn set_for(key: &[u8], ms: i64, stamp: u64) -> Request {
@@ -32,13 +32,13 @@ fn the_time_is_that_of_the_leader_and_not_of_a_client() {
         assert_eq!(expires_at(&replica, b"a"), Some(time + 100), "{stamp}");
     }
     let transaction = {
-        let mut steps = raftkv::kv::StepBuffer::default();
+        let mut steps = raftkv_kv::StepBuffer::default();
         let (expiry, condition) = (Expiry::After(7), TimeCondition::Always);
         let op = TimedOp::Expire { key: b"a", expiry, condition, get: false };
-        steps.push(&raftkv::kv::TransactionStep::Timed(op));
-        let watched = raftkv::kv::WatchedBuffer::default();
+        steps.push(&raftkv_kv::TransactionStep::Timed(op));
+        let watched = raftkv_kv::WatchedBuffer::default();
         let (watched, steps) = (watched.watched(), steps.steps());
-        let op = TimedOp::Transaction(raftkv::kv::Transaction {
+        let op = TimedOp::Transaction(raftkv_kv::Transaction {
             watched,
             answer_bytes_max: 1000,
             steps,

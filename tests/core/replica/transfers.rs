@@ -3,9 +3,9 @@
 use super::small_disk::SmallDisk;
 use super::*;
 use crate::support::common::core::{accepted, rejected};
-use raftkv::kv::BackupRequest;
-use raftkv::node::DiskSpace;
-use raftkv::raft::{Index, Position};
+use raftkv_kv::BackupRequest;
+use raftkv_node::DiskSpace;
+use raftkv_raft::{Index, Position};
 
 const LOG_BYTES: usize = 32 << 10;
 const KEYS: usize = 100;

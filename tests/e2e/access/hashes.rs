@@ -2,10 +2,10 @@
 
 use super::*;
 use raftkv::client::{Client, ClientConfig};
-use raftkv::kv::{Answer, Command, Request, UsersChange};
-use raftkv::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
-use raftkv::protocol::binary::frame::put_frame;
-use raftkv::protocol::binary::hello::Speaker;
+use raftkv_kv::{Answer, Command, Request, UsersChange};
+use raftkv_protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
+use raftkv_protocol::binary::frame::put_frame;
+use raftkv_protocol::binary::hello::Speaker;
 
 #[test]
 fn a_user_who_may_not_list_users_gets_a_snapshot_only_by_the_rule_for_backups() {

@@ -11,14 +11,14 @@ mod unauthenticated;
 use crate::support::processes::forger::Forger;
 use crate::support::processes::{Cluster, STEADY, await_condition};
 use crate::support::resp::Resp;
-use raftkv::kv::hex;
+use raftkv_kv::hex;
 use ring::hmac;
 use std::io::{Read, Write};
 
 const PASSWORD: &str = "0123456789abcdef0123456789abcdef";
 
 fn encoded(text: &str) -> String {
-    raftkv::util::base64::encode(text.as_bytes())
+    raftkv_util::base64::encode(text.as_bytes())
 }
 
 /// One call of etcd's API, as JSON. Returns the whole response. An empty token is not sent.
@@ -111,7 +111,7 @@ fn a_lease_is_checked_when_it_is_used_however_the_key_gets_it() {
         bob.expect(&[("SET mine/b v", "+OK"), ("EXISTS mine/a", ":0")]);
         let mut config = raftkv::client::ClientConfig::new([cluster.address(node)]);
         config.user = Some(("bob".to_owned(), PASSWORD.to_owned()));
-        let expiry = raftkv::kv::Expiry::Lease(lease);
+        let expiry = raftkv_kv::Expiry::Lease(lease);
         let refused = raftkv::client::Client::new(config).expire(b"mine/b", expiry);
         assert!(refused.expect_err("it is refused").to_string().contains("NOPERM"));
         let tried = root.ask(&format!("ACL DRYRUN bob LEASE REVOKE {lease}"));

@@ -3,8 +3,8 @@
 use crate::support::processes::forger::{Forger, member, stranger};
 use crate::support::processes::{Cluster, STEADY, await_condition, run};
 use crate::support::resp::Resp;
-use raftkv::node::Standing;
-use raftkv::protocol::binary::hello::HelloReply;
+use raftkv_node::Standing;
+use raftkv_protocol::binary::hello::HelloReply;
 use std::fs;
 use std::io::Read;
 use std::net::TcpStream;

@@ -4,7 +4,7 @@ use super::{PASSWORD, call, encoded, start_with_users, token};
 use crate::support::processes::{Cluster, PATIENCE};
 use crate::support::resp::Resp;
 use raftkv::client::{self, Client, ClientConfig, LockRequest};
-use raftkv::kv::{self, Expiry};
+use raftkv_kv::{self as kv, Expiry};
 use std::ops::ControlFlow;
 use std::time::Duration;
 

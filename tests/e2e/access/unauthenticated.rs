@@ -1,10 +1,10 @@
 //! What a connection can make a node hold before it has logged in.
 
 use super::*;
-use raftkv::kv::{Answer, Request};
-use raftkv::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
-use raftkv::protocol::binary::frame::put_frame;
-use raftkv::protocol::binary::hello::Speaker;
+use raftkv_kv::{Answer, Request};
+use raftkv_protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
+use raftkv_protocol::binary::frame::put_frame;
+use raftkv_protocol::binary::hello::Speaker;
 
 const NO_AUTH: &str = "NOAUTH Authentication required.";
 const LONG_BYTES: usize = 2 << 20;
@@ -55,8 +55,8 @@ fn a_long_frame_is_refused_at_its_beginning_but_may_follow_a_login_in_a_pipeline
         put_frame(&mut bytes, |out| RequestFrame { id: 1, body }.encode(out));
         bytes
     };
-    let op = raftkv::kv::WriteOp::Put { key: b"a", value: &vec![0; LONG_BYTES] };
-    let command = raftkv::kv::Command::Write { request: None, op }.to_bytes().into();
+    let op = raftkv_kv::WriteOp::Put { key: b"a", value: &vec![0; LONG_BYTES] };
+    let command = raftkv_kv::Command::Write { request: None, op }.to_bytes().into();
     let put = frame(RequestBody::Ask(Request::Write { command }));
     let login = frame(RequestBody::LogIn { user: "default".into(), password: PASSWORD.into() });
     let reply =

@@ -5,7 +5,7 @@ use crate::support::processes::archiver::Archive;
 use crate::support::processes::http::metrics;
 use crate::support::processes::{Cluster, QUICK, STEADY, await_condition};
 use crate::support::resp::Resp;
-use raftkv::util::stamp::{unix_ms, utc};
+use raftkv_host::stamp::{unix_ms, utc};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;

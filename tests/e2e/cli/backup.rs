@@ -2,7 +2,7 @@
 
 use crate::support::processes::{Cluster, PATIENCE, await_condition, cltraft, run, wait_for_exit};
 use raftkv::client::{BackupSource, Client, ClientError, ErrorCause};
-use raftkv::kv::{Blobs, Expiry};
+use raftkv_kv::{Blobs, Expiry};
 use std::fs;
 use std::io::Read;
 use std::path::PathBuf;

@@ -3,12 +3,12 @@
 use crate::support::mock;
 use crate::support::mock::{Mock, Seen, Step, Store, failed, written};
 use raftkv::client::Place;
-use raftkv::cltraft::command_line::args::{Options, read};
-use raftkv::cltraft::command_line::commands::{CliCommand as Parsed, Input, MemberCommand};
-use raftkv::cltraft::command_line::demo::DemoClientPlan;
-use raftkv::cltraft::command_line::plans::Scan;
-use raftkv::cltraft::demo_client::lang::Lang;
-use raftkv::kv::{FailureCode, Outcome, Refusal};
+use raftkv_cltraft::command_line::args::{Options, read};
+use raftkv_cltraft::command_line::commands::{CliCommand as Parsed, Input, MemberCommand};
+use raftkv_cltraft::command_line::demo::DemoClientPlan;
+use raftkv_cltraft::command_line::plans::Scan;
+use raftkv_cltraft::demo_client::lang::Lang;
+use raftkv_kv::{FailureCode, Outcome, Refusal};
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::ffi::OsStringExt;
@@ -21,7 +21,7 @@ use std::time::Duration;
 fn parsed(words: &[&str], env: &[(&str, &str)]) -> Result<(Options, Parsed), String> {
     let env =
         |name: &str| env.iter().find(|(key, _)| *key == name).map(|(_, value)| value.to_string());
-    read(words.iter().map(Into::into), &env)
+    read(words.iter().map(Into::into), &env, "")
 }
 
 fn command(words: &[&str]) -> Parsed {
@@ -197,7 +197,7 @@ fn a_scan_has_bounds_of_any_bytes() {
     let expected = Scan { prefix: b"p".to_vec(), start, end, limit: Some(5), keys_only: true };
     assert_eq!(bounded, expected);
     let words = ["scan", "--start"].map(OsString::from).into_iter();
-    let args = read(words.chain([OsString::from_vec(b"\xff".to_vec())]), &|_| None).unwrap();
+    let args = read(words.chain([OsString::from_vec(b"\xff".to_vec())]), &|_| None, "").unwrap();
     let start = Some(b"\xff".to_vec());
     assert_eq!(args.1, Parsed::Scan(Scan { start, ..Scan::default() }));
 }

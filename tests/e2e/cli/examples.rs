@@ -3,8 +3,8 @@
 
 use crate::support::processes::{Cluster, run};
 use crate::support::resp::Resp;
-use raftkv::cltraft::command_line::args;
-use raftkv::config::Config;
+use raftkv_cltraft::command_line::args;
+use raftkv_config::Config;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -104,7 +104,7 @@ fn check_arguments(call: &[String]) -> Result<(), String> {
     let words = words.map(OsString::from);
     match &*call[0] {
         _ if call.iter().any(is_placeholder) => Ok(()),
-        "cltraft" => args::read(words, &|_| None).map(drop),
+        "cltraft" => args::read(words, &|_| None, "").map(drop),
         "srvraft" => Config::from_args(words, |_| None).map(drop).map_err(|it| it.0),
         _ => Ok(()),
     }

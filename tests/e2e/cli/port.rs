@@ -1,7 +1,7 @@
 //! The port of the demo client of `cltraft`: probes, metrics, and a line of text.
 
 use crate::support::mock::{Mock, Store, failed};
-use raftkv::kv::FailureCode;
+use raftkv_kv::FailureCode;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};

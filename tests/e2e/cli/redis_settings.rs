@@ -3,7 +3,7 @@
 use crate::support::certificates::Certificates;
 use crate::support::processes::{Cluster, PATIENCE, await_condition, free_ports, run};
 use crate::support::resp::Resp;
-use raftkv::net::tls::TlsStream;
+use raftkv_net::tls::TlsStream;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Write};
@@ -471,7 +471,7 @@ fn under_the_name_of_redis_the_version_is_that_of_info() {
     let mut command = Command::new(cluster.command(0).get_program());
     let output = command.arg0("/bin/redis-server").arg("--version").output().expect("it runs");
     let said = String::from_utf8_lossy(&output.stdout);
-    let start = format!("Redis server v={} sha=", raftkv::protocol::redis::REDIS_VERSION);
+    let start = format!("Redis server v={} sha=", raftkv_protocol::redis::REDIS_VERSION);
     let end = concat!(" build=raftkv-", env!("CARGO_PKG_VERSION"), "\n");
     assert!(said.starts_with(&start) && said.ends_with(end) && said.lines().count() == 1, "{said}");
 }

@@ -39,9 +39,9 @@ fn a_flush_is_undone_from_the_directory_of_a_follower_by_its_index_or_its_time()
         ("SAVE", "+OK"),
         ("SET b 2", "+OK"),
     ]);
-    let flushed_after = raftkv::util::stamp::unix_ms();
+    let flushed_after = raftkv_host::stamp::unix_ms();
     crate::support::processes::await_condition("the next millisecond", || {
-        raftkv::util::stamp::unix_ms() > flushed_after + 20
+        raftkv_host::stamp::unix_ms() > flushed_after + 20
     });
     client.expect(&[("FLUSHALL", "+OK"), ("SET later 1", "+OK")]);
     cluster.await_log(follower, "sends FLUSHALL in database 0");

@@ -3,8 +3,8 @@
 
 use crate::support::mock::{Mock, Seen, Step, Store, written};
 use crate::support::processes::{Cluster, wait_for_exit};
-use raftkv::kv::{Answer, Command as Entry, Outcome, Refusal, Request, WriteOp};
-use raftkv::protocol::binary::client::RequestBody;
+use raftkv_kv::{Answer, Command as Entry, Outcome, Refusal, Request, WriteOp};
+use raftkv_protocol::binary::client::RequestBody;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};

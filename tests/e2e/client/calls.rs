@@ -4,9 +4,9 @@ use crate::support::mock::{
     CLUSTER, Greeting, Mock, Seen, Step, failed, opened, reply_bytes, value, written,
 };
 use raftkv::client::{Client, ClientConfig, ClientError, ErrorCause, LeaderChange};
-use raftkv::kv::{Answer, FailureCode, Outcome, Refusal};
-use raftkv::net::ResolverConfig;
-use raftkv::protocol::binary::client::ReplyBody;
+use raftkv_kv::{Answer, FailureCode, Outcome, Refusal};
+use raftkv_net::ResolverConfig;
+use raftkv_protocol::binary::client::ReplyBody;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -428,7 +428,7 @@ fn garbage() -> Vec<(&'static str, Vec<u8>)> {
     let mut endless = good.clone();
     endless[..4].copy_from_slice(&u32::MAX.to_be_bytes());
     let mut unknown = Vec::new();
-    raftkv::protocol::binary::frame::put_frame(&mut unknown, |out| {
+    raftkv_protocol::binary::frame::put_frame(&mut unknown, |out| {
         out.extend_from_slice(&[0x7f; 20])
     });
     vec![
@@ -459,7 +459,7 @@ fn garbage_instead_of_a_hello_is_an_error() {
         ("no raftkv server", b"-ERR unknown command\r\n".to_vec()),
         (
             "checksum",
-            [&raftkv::protocol::binary::frame::MAGIC[..], &[0, 0, 0, 1, 0, 0, 0, 0, 9]].concat(),
+            [&raftkv_protocol::binary::frame::MAGIC[..], &[0, 0, 0, 1, 0, 0, 0, 0, 9]].concat(),
         ),
     ] {
         let other = Mock::greeting(Greeting::Raw(bytes), |_, _| Step::Close);

@@ -3,9 +3,9 @@
 use crate::support::mock;
 use crate::support::mock::{CLUSTER, Greeting, Mock, Seen, Step};
 use raftkv::client::{Client, ClientConfig, ClientError, ErrorCause, Place, StreamEvent};
-use raftkv::kv::{Answer, Change, Failure, FailureCode};
-use raftkv::protocol::binary::changes::Streamed;
-use raftkv::protocol::binary::client::ReplyBody;
+use raftkv_kv::{Answer, Change, Failure, FailureCode};
+use raftkv_protocol::binary::changes::Streamed;
+use raftkv_protocol::binary::client::ReplyBody;
 use std::ops::ControlFlow;
 use std::time::Duration;
 

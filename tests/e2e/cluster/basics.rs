@@ -4,7 +4,7 @@ use crate::support::load::{await_progress, check_told, with_writers};
 use crate::support::processes;
 use crate::support::processes::{Cluster, PATIENCE, QUICK, await_condition, free_ports, run};
 use raftkv::client::ClientError;
-use raftkv::kv::Outcome;
+use raftkv_kv::Outcome;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::Shutdown;
 use std::time::{Duration, Instant};

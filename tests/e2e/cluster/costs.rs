@@ -2,13 +2,13 @@
 //! and every client gets an answer.
 
 use crate::support::processes::{Cluster, PATIENCE, STEADY, await_condition};
-use raftkv::kv::{
+use raftkv_kv::{
     Answer, Command, FailureCode, Range, ReadOp, Request, StepBuffer, TimedOp, Transaction,
     TransactionStep, WatchedBuffer, WriteOp,
 };
-use raftkv::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
-use raftkv::protocol::binary::frame::{self, FrameStep};
-use raftkv::protocol::binary::hello::{Hello, Speaker, VERSION_MAX, VERSION_MIN};
+use raftkv_protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
+use raftkv_protocol::binary::frame::{self, FrameStep};
+use raftkv_protocol::binary::hello::{Hello, Speaker, VERSION_MAX, VERSION_MIN};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::thread;

@@ -9,7 +9,7 @@ const TAILS: [&str; 2] = ["wal-tail", "wal-tail-2"];
 /// `None`: the node lacks a file of the tail.
 pub fn is_tail_idle(cluster: &Cluster, node: usize) -> Option<bool> {
     let [first, second] = TAILS.map(|name| std::fs::read(cluster.data_dir(node).join(name)).ok());
-    second.and(first).map(|bytes| bytes.starts_with(raftkv::wal::IDLE_TAIL_MARK))
+    second.and(first).map(|bytes| bytes.starts_with(raftkv_wal::IDLE_TAIL_MARK))
 }
 
 /// Three voters that were killed at once, and the last acknowledged value of their counter `n`.

@@ -2,10 +2,10 @@
 
 use crate::support::processes::forger::{Forger, member, standing_of_a_member, stranger};
 use crate::support::processes::{Cluster, Info, STEADY};
-use raftkv::kv::Machine;
-use raftkv::node::{NodeMessage, Standing};
-use raftkv::protocol::binary::hello::{HelloReply, RefusedCode};
-use raftkv::raft::{
+use raftkv_kv::Machine;
+use raftkv_node::{NodeMessage, Standing};
+use raftkv_protocol::binary::hello::{HelloReply, RefusedCode};
+use raftkv_raft::{
     AppendOutcome, Entry, Index, Member, Membership, Message, Payload, TERM_MAX, Term,
 };
 

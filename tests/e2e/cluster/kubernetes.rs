@@ -2,10 +2,10 @@
 //! own.
 
 use crate::support::processes::{Cluster, QUICK, await_condition, run};
-use raftkv::cltraft::leader_label;
-use raftkv::kubernetes::{Api, leave_if_scaled_down};
-use raftkv::net::tls::{Pem, TlsCredentials, TlsStream};
-use raftkv::wal::LEAVE_FILE;
+use raftkv_cltraft::leader_label;
+use raftkv_kubernetes::{Api, leave_if_scaled_down};
+use raftkv_net::tls::{Pem, TlsCredentials, TlsStream};
+use raftkv_wal::LEAVE_FILE;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read, Write};

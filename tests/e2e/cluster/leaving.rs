@@ -3,8 +3,8 @@
 
 use crate::support::load::{await_progress, check_told, with_writers};
 use crate::support::processes::{Cluster, QUICK, STEADY, await_condition};
-use raftkv::kv::MemberRequest;
-use raftkv::wal::LEAVE_FILE;
+use raftkv_kv::MemberRequest;
+use raftkv_wal::LEAVE_FILE;
 use std::fs;
 use std::time::{Duration, Instant};
 

@@ -4,11 +4,11 @@
 use crate::support::processes::{
     Cluster, QUICK, await_condition, cltraft_at, free_ports, wait_for_exit,
 };
-use raftkv::config::cluster_id;
-use raftkv::logging;
-use raftkv::node::Standing;
-use raftkv::protocol::binary::frame::{MAGIC, put_frame};
-use raftkv::protocol::binary::hello::{Hello, Speaker};
+use raftkv_config::cluster_id;
+use raftkv_logging as logging;
+use raftkv_node::Standing;
+use raftkv_protocol::binary::frame::{MAGIC, put_frame};
+use raftkv_protocol::binary::hello::{Hello, Speaker};
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::File;

@@ -3,11 +3,11 @@
 use crate::support::load::{await_progress, check_told, with_writers};
 use crate::support::processes::forger::{Forger, stranger};
 use crate::support::processes::{Cluster, Info, PATIENCE, QUICK, STEADY, await_condition, run};
-use raftkv::kv::MemberRequest;
-use raftkv::node::{NodeMessage, Standing};
-use raftkv::protocol::binary::frame::{self, FrameStep};
-use raftkv::protocol::binary::hello::{HELLO_BYTES_MAX, Hello, Speaker};
-use raftkv::raft::Message;
+use raftkv_kv::MemberRequest;
+use raftkv_node::{NodeMessage, Standing};
+use raftkv_protocol::binary::frame::{self, FrameStep};
+use raftkv_protocol::binary::hello::{HELLO_BYTES_MAX, Hello, Speaker};
+use raftkv_raft::Message;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpListener;

@@ -4,12 +4,12 @@
 use crate::support::processes::forger::{Forger, member, standing_of_a_member, stranger};
 use crate::support::processes::{Cluster, Info, PATIENCE, QUICK, STEADY, await_condition};
 use crate::support::resp::Resp;
-use raftkv::kv::{Answer, FailureCode, Request};
-use raftkv::node::NodeMessage;
-use raftkv::protocol::binary::forward::of_fields;
-use raftkv::protocol::binary::hello::{HelloReply, RefusedCode};
-use raftkv::protocol::binary::peer;
-use raftkv::raft::MEMBERS_MAX;
+use raftkv_kv::{Answer, FailureCode, Request};
+use raftkv_node::NodeMessage;
+use raftkv_protocol::binary::forward::of_fields;
+use raftkv_protocol::binary::hello::{HelloReply, RefusedCode};
+use raftkv_protocol::binary::peer;
+use raftkv_raft::MEMBERS_MAX;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::thread;

@@ -4,11 +4,11 @@
 use crate::support::load::{await_progress, check_told, with_writers};
 use crate::support::processes::forger::{Forger, member};
 use crate::support::processes::{Cluster, STEADY};
-use raftkv::node::NodeMessage;
-use raftkv::protocol::binary::frame;
-use raftkv::protocol::binary::hello::{HelloReply, RefusedCode, Speaker};
-use raftkv::protocol::binary::proof::{Greetings, Secrets};
-use raftkv::raft::Message;
+use raftkv_node::NodeMessage;
+use raftkv_protocol::binary::frame;
+use raftkv_protocol::binary::hello::{HelloReply, RefusedCode, Speaker};
+use raftkv_protocol::binary::proof::{Greetings, Secrets};
+use raftkv_raft::Message;
 use std::fs;
 use std::path::PathBuf;
 

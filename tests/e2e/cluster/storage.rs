@@ -1,9 +1,9 @@
 //! Real processes and real files: compaction, snapshots for followers, and damaged disks.
 
 use crate::support::processes::{Cluster, Info, await_condition};
-use raftkv::kv::{Command, Loader, WriteOp};
-use raftkv::raft::{Entry, Payload};
-use raftkv::wal::{FileDisk, SnapshotKind, Wal, WalConfig};
+use raftkv_kv::{Command, Loader, WriteOp};
+use raftkv_raft::{Entry, Payload};
+use raftkv_wal::{FileDisk, SnapshotKind, Wal, WalConfig};
 use std::fs;
 use std::path::PathBuf;
 

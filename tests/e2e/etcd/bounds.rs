@@ -1,8 +1,8 @@
 //! Bounds of ranges may be longer than the longest key.
 
 use super::*;
-use raftkv::kv::KEY_BYTES_MAX;
-use raftkv::util::base64::encode;
+use raftkv_kv::KEY_BYTES_MAX;
+use raftkv_util::base64::encode;
 
 #[test]
 fn the_page_after_the_longest_key_can_be_read_compared_and_deleted() {

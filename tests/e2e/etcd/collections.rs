@@ -4,7 +4,7 @@ use super::{JSON, begin_post, call, read_head};
 use crate::support::processes::{Cluster, STEADY};
 use crate::support::resp::Resp;
 use raftkv::client::{ClientError, ErrorCause, StreamEvent};
-use raftkv::kv::{Change, Range};
+use raftkv_kv::{Change, Range};
 use std::io::BufRead;
 use std::ops::ControlFlow;
 

@@ -175,7 +175,7 @@ fn a_lease_with_very_many_keys_lists_them_and_ends() {
         grpc.call(&format!("/etcdserverpb.Lease/{method}"), &request).0
     };
     assert_eq!(number_in(&lease(&mut grpc, "LeaseGrant", [600, 7]), 2), 7);
-    let count = raftkv::kv::LEASE_KEYS_MAX + 1;
+    let count = raftkv_kv::LEASE_KEYS_MAX + 1;
     let long_key = |number| [key(number), vec![b'x'; 100]].concat();
     grpc.fill((0..count).map(long_key), b"", 7);
     grpc.kv("Put", &put(&key(5), b"without a lease", 0));

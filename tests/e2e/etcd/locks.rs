@@ -4,8 +4,8 @@ use super::{Grpc, JSON, RST_STREAM, begin_post, call, field, number, post, with_
 use crate::support::processes::http::etcd_request;
 use crate::support::processes::{Cluster, QUICK, STEADY, await_condition, wait_for_exit};
 use crate::support::resp::Resp;
-use raftkv::util::base64;
-use raftkv::util::protobuf::{put_bytes, put_number};
+use raftkv_util::base64;
+use raftkv_util::protobuf::{put_bytes, put_number};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;

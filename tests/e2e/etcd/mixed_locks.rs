@@ -6,8 +6,8 @@
 use super::{DATA, END_HEADERS, END_STREAM, HEADERS, JSON, SETTINGS, field, number};
 use crate::support::processes::{Cluster, PATIENCE, QUICK, await_condition, wait_for_exit};
 use raftkv::client::{Client, ClientConfig, Lock, LockError, LockRequest};
-use raftkv::util::base64;
-use raftkv::util::protobuf::{put_bytes, put_number};
+use raftkv_util::base64;
+use raftkv_util::protobuf::{put_bytes, put_number};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;

@@ -15,8 +15,8 @@ mod watches;
 
 use crate::support::processes::{Cluster, QUICK, await_condition, run};
 use crate::support::resp::Resp;
-use raftkv::protocol::etcd::{next_message, number_in};
-use raftkv::util::protobuf::{Fields, put_bytes, put_message, put_number};
+use raftkv_protocol::etcd::{next_message, number_in};
+use raftkv_util::protobuf::{Fields, put_bytes, put_message, put_number};
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;

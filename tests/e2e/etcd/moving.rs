@@ -5,7 +5,7 @@ use super::{JSON, begin_post, call, get, number, post, read_head};
 use crate::support::link::Link;
 use crate::support::processes::{Cluster, STEADY, await_condition, cltraft_at, run};
 use crate::support::resp::Resp;
-use raftkv::util::base64;
+use raftkv_util::base64;
 use std::io::{BufRead, Read, Write, copy};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::Command;

@@ -2,7 +2,7 @@
 
 use super::{JSON, begin_post, call, number, post, read_head};
 use crate::support::processes::{Cluster, STEADY, await_condition, run};
-use raftkv::util::base64;
+use raftkv_util::base64;
 use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
 

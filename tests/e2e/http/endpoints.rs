@@ -4,8 +4,8 @@ use crate::support::certificates::Certificates;
 use crate::support::processes;
 use crate::support::processes::http::metrics;
 use crate::support::processes::{Cluster, QUICK, await_condition};
-use raftkv::kv::MemberRequest;
-use raftkv::net::tls::TlsStream;
+use raftkv_kv::MemberRequest;
+use raftkv_net::tls::TlsStream;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 

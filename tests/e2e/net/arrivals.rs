@@ -5,9 +5,9 @@
 use crate::support::certificates::Certificates;
 use crate::support::net_bench::{Node, PATIENCE, config, pattern};
 use fastrand::Rng;
-use raftkv::net::tls::{TlsMode, TlsStream};
-use raftkv::net::transport::Transport;
-use raftkv::net::{ConnId, NetConfig};
+use raftkv_net::tls::{TlsMode, TlsStream};
+use raftkv_net::transport::Transport;
+use raftkv_net::{ConnId, NetConfig};
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;

@@ -1,7 +1,7 @@
 //! Accepted connections on real sockets: reading, writing, limits, and every way to end.
 
 use crate::support::net_bench::{Node, PATIENCE, config, pattern};
-use raftkv::net::{Net, NetConfig, NetEvent};
+use raftkv_net::{Net, NetConfig, NetEvent};
 use socket2::SockRef;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};

@@ -3,7 +3,7 @@
 use crate::support::names::{Mood, NameServer, ResolverFiles};
 use crate::support::net_bench::{Node, PATIENCE, config};
 use crate::support::processes::skip_outside_ci;
-use raftkv::net::{NetConfig, NetEvent, PeerAddress};
+use raftkv_net::{NetConfig, NetEvent, PeerAddress};
 use socket2::{Domain, Socket, Type};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};

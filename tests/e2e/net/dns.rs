@@ -2,7 +2,7 @@
 
 use crate::support::names::{Mood, NameServer, ResolverFiles};
 use crate::support::processes::skip_outside_ci;
-use raftkv::net::{ResolverConfig, resolve_blocking};
+use raftkv_net::{ResolverConfig, resolve_blocking};
 use std::net::UdpSocket;
 use std::path::Path;
 use std::time::{Duration, Instant};

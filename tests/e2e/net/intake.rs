@@ -2,7 +2,7 @@
 //! client.
 
 use crate::support::net_bench::{Node, PATIENCE, config};
-use raftkv::net::{ConnId, NetConfig, NetEvent};
+use raftkv_net::{ConnId, NetConfig, NetEvent};
 use std::io::Write;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};

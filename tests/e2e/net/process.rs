@@ -2,7 +2,7 @@
 
 use crate::support::net_bench::{Node, PATIENCE, config};
 use crate::support::processes::run;
-use raftkv::net::NetEvent;
+use raftkv_net::NetEvent;
 use std::fs::File;
 use std::io::Read;
 use std::net::TcpStream;

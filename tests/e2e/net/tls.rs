@@ -2,8 +2,8 @@
 
 use crate::support::certificates::Certificates;
 use crate::support::net_bench::{Node, PATIENCE, config, pattern};
-use raftkv::net::tls::{TlsMode, TlsStream};
-use raftkv::net::{ConnId, NetEvent};
+use raftkv_net::tls::{TlsMode, TlsStream};
+use raftkv_net::{ConnId, NetEvent};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::time::Instant;

@@ -4,7 +4,7 @@ use super::ports::Nodes;
 use crate::support::processes::forger::{Forger, standing_of_a_member, stranger};
 use crate::support::processes::{STEADY, await_condition};
 use crate::support::resp::Resp;
-use raftkv::protocol::binary::frame::put_frame;
+use raftkv_protocol::binary::frame::put_frame;
 
 const NO_LISTENER: &str = "-ERR The client ID you want redirect to does not exist";
 

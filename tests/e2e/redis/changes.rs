@@ -5,7 +5,7 @@ use crate::support::processes;
 use crate::support::processes::{Cluster, QUICK, await_condition};
 use crate::support::resp::Resp;
 use raftkv::client::StreamEvent;
-use raftkv::kv::Change;
+use raftkv_kv::Change;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
 use std::ops::ControlFlow;

@@ -7,7 +7,7 @@ use crate::support::resp::Resp;
 fn the_status_names_the_command_that_raises_the_level() {
     let cluster = Cluster::start(1, &STEADY);
     cluster.await_leader();
-    let advice = format!("run: cltraft member level {}", raftkv::kv::NEWEST_LEVEL);
+    let advice = format!("run: cltraft member level {}", raftkv_kv::NEWEST_LEVEL);
     let advises = || cltraft_exits(&cluster, &["status"], 0).contains(&advice);
     assert!(!advises());
     Resp::connect(&cluster, 0).expect(&[("RAFT LEVEL 13", "+OK")]);

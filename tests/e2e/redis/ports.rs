@@ -5,7 +5,7 @@ use crate::support::processes::{
     Cluster, PATIENCE, QUICK, STEADY, await_condition, free_ports, run,
 };
 use crate::support::resp::Resp;
-use raftkv::net::tls::TlsStream;
+use raftkv_net::tls::TlsStream;
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};

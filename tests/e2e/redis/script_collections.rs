@@ -151,7 +151,7 @@ fn a_followers_pipeline_keeps_its_order_although_the_leader_lacks_scripts() {
     let hashes = ["a", "b", "c"].map(|name| {
         let text = format!("return(redis.call('rpush','list','{name}'))");
         client.pipeline(&["WATCH w", "SET w 1", "MULTI", &format!("EVAL {text} 0"), "EXEC"]);
-        raftkv::script::Script::new(text.into()).hash
+        raftkv_script::Script::new(text.into()).hash
     });
     hashes.iter().cycle().take(60).for_each(|hash| client.send(&["EVALSHA", hash, "0"]));
     (1..=60).for_each(|length| assert_eq!(client.hear(), format!(":{length}")));

@@ -3,8 +3,8 @@
 
 use crate::support::processes::{Cluster, QUICK, STEADY, await_condition};
 use crate::support::resp::Resp;
-use raftkv::kv::MemberRequest;
-use raftkv::script::SCRIPTS_MAX;
+use raftkv_kv::MemberRequest;
+use raftkv_script::SCRIPTS_MAX;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 

@@ -1,4 +1,4 @@
-//! Search indexes in real clusters. `src/kv/search/` tests the queries.
+//! Search indexes in real clusters. `src/search/` tests the queries.
 
 use crate::support::processes::{Cluster, STEADY, await_condition, cltraft_exits};
 use crate::support::resp::Resp;

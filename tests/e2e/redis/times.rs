@@ -2,13 +2,13 @@
 
 use crate::support::processes::{Cluster, QUICK, await_condition, run};
 use crate::support::resp::Resp;
-use raftkv::config::{Config, Invocation, cluster_id};
-use raftkv::kv::{Command, Condition, Expiry, Request, TimedOp, WriteOp};
-use raftkv::node::{self, Routing};
-use raftkv::raft::Waits;
-use raftkv::raft::node_id;
-use raftkv::replica::Replica;
-use raftkv::wal::{FileDisk, Identity, WalConfig};
+use raftkv_config::{Config, Invocation, cluster_id};
+use raftkv_kv::{Command, Condition, Expiry, Request, TimedOp, WriteOp};
+use raftkv_node::{self as node, Routing};
+use raftkv_raft::Waits;
+use raftkv_raft::node_id;
+use raftkv_replica::Replica;
+use raftkv_wal::{FileDisk, Identity, WalConfig};
 use std::ffi::OsStr;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -456,6 +456,6 @@ fn a_log_time_ahead_of_the_clock_is_set_back_and_recovery_finds_later_times() {
     cluster.terminate(0);
     let mut rewind = std::process::Command::new(env!("CARGO_BIN_EXE_cltraft"));
     rewind.arg("rewind").arg(cluster.data_dir(0)).arg(cluster.data_dir(0).with_extension("backup"));
-    let (status, _, said) = run(rewind.args(["--before", &raftkv::util::stamp::utc(time)]));
+    let (status, _, said) = run(rewind.args(["--before", &raftkv_host::stamp::utc(time)]));
     assert!(status == Some(0) && said.contains(" has 2 keys"), "{said}");
 }

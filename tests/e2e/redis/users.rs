@@ -3,10 +3,10 @@
 use crate::support::processes::forger::Forger;
 use crate::support::processes::{Cluster, QUICK, await_condition, cltraft_at, run};
 use crate::support::resp::Resp;
-use raftkv::kv::Answer;
-use raftkv::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
-use raftkv::protocol::binary::frame::put_frame;
-use raftkv::protocol::binary::hello::Speaker;
+use raftkv_kv::Answer;
+use raftkv_protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
+use raftkv_protocol::binary::frame::put_frame;
+use raftkv_protocol::binary::hello::Speaker;
 use std::net::TcpStream;
 use std::time::Instant;
 

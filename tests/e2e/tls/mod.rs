@@ -10,7 +10,7 @@ use crate::support::load::{await_progress, check_told, with_writers};
 use crate::support::processes::{Cluster, STEADY, await_condition, run};
 use crate::support::resp::Resp;
 use raftkv::client::{Client, ClientConfig};
-use raftkv::net::tls::TlsStream;
+use raftkv_net::tls::TlsStream;
 use std::io::{Read, Write};
 use std::process::Command;
 use std::time::Duration;
@@ -281,7 +281,7 @@ fn a_clients_certificate_names_its_user() {
 
 /// A request over HTTP/1 as `admin`. With a body, it is a call of etcd's API.
 fn as_admin(host: &str, path: &str, body: &str) -> String {
-    let credentials = raftkv::util::base64::encode(format!("admin:{PASSWORD}").as_bytes());
+    let credentials = raftkv_util::base64::encode(format!("admin:{PASSWORD}").as_bytes());
     let (method, length) = (if body.is_empty() { "GET" } else { "POST" }, body.len());
     let length = if length == 0 { String::new() } else { format!("Content-Length: {length}\r\n") };
     format!(

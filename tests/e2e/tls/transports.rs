@@ -5,7 +5,7 @@ use crate::support::certificates::Certificates;
 use crate::support::net_bench::PATIENCE;
 use crate::support::processes::{Cluster, STEADY};
 use fastrand::Rng;
-use raftkv::net::tls::TlsStream;
+use raftkv_net::tls::TlsStream;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 

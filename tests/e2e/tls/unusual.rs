@@ -3,7 +3,7 @@
 use super::{ALL, start};
 use crate::support::certificates::Certificates;
 use crate::support::processes::{Cluster, STEADY, await_condition, free_ports, run};
-use raftkv::net::tls::{Pem, TlsCredentials};
+use raftkv_net::tls::{Pem, TlsCredentials};
 use rcgen::ExtendedKeyUsagePurpose::{self, ClientAuth, ServerAuth};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use std::fs;
@@ -265,7 +265,7 @@ fn pasted(pem: &str) -> [String; 6] {
         pem.replace('\n', "\\r\\n"),
         pem.replace('\n', " "),
         format!("'{pem}'"),
-        raftkv::util::base64::encode(pem.as_bytes()) + "\n",
+        raftkv_util::base64::encode(pem.as_bytes()) + "\n",
     ]
 }
 

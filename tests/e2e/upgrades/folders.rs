@@ -9,7 +9,7 @@ use super::{
 use crate::support::processes::{Cluster, Info, STEADY, await_condition, run};
 use crate::support::redis_data::{KEYS, contents, succeed, write_all_types};
 use crate::support::resp::Resp;
-use raftkv::kv::{FLOOR_LEVEL, FeatureLevel, NEWEST_LEVEL, USERS_LEVEL};
+use raftkv_kv::{FLOOR_LEVEL, FeatureLevel, NEWEST_LEVEL, USERS_LEVEL};
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -50,7 +50,7 @@ mod previous_cltraft;
 mod program;
 
 use crate::support::processes::{Cluster, await_condition};
-use raftkv::kv::{FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, USERS_LEVEL};
+use raftkv_kv::{FIRST_LEVEL, FeatureLevel, LARGE_LEVEL, USERS_LEVEL};
 use std::io::{Read, Write};
 use std::path::PathBuf;
 use std::process::Command;

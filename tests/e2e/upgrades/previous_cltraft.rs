@@ -23,7 +23,7 @@ fn it_takes_a_backup_only_at_its_own_level_and_restores_at_any() {
     let (status, _, errors) = previous(&["backup", file]);
     assert_eq!(status, Some(0), "{errors}");
 
-    cltraft_exits(&cluster, &["member", "level", &raftkv::kv::NEWEST_LEVEL.to_string()], 0);
+    cltraft_exits(&cluster, &["member", "level", &raftkv_kv::NEWEST_LEVEL.to_string()], 0);
     client.expect(&[("FLUSHALL", "+OK")]);
     let (status, output, errors) = previous(&["restore", file]);
     assert!(status == Some(0) && output.ends_with("the same\n"), "{output}{errors}");

@@ -3,8 +3,8 @@
 
 use crate::support::processes::{Cluster, PATIENCE, QUICK};
 use crate::support::valkey::Valkey;
-use raftkv::protocol::redis::resp::{put_array, put_bulk};
-use raftkv::script::Script;
+use raftkv_protocol::redis::resp::{put_array, put_bulk};
+use raftkv_script::Script;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 

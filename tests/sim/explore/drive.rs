@@ -3,10 +3,10 @@
 use super::mail::{Content, Letter, Mail};
 use super::replicas::{ELECTION_TICKS, Heard, Input, Notices, name, write_of};
 use crate::disk::SimDisk;
-use raftkv::kv::{Answer, MemberRequest, Request};
-use raftkv::node::{Applicant, DiskSpace, NodeMessage, Peer, Routing, Ticket};
-use raftkv::raft::{Distrust, Message, NodeId, Role, Term, Waits, node_id, number};
-use raftkv::replica::{Replica, SendPoint};
+use raftkv_kv::{Answer, MemberRequest, Request};
+use raftkv_node::{Applicant, DiskSpace, NodeMessage, Peer, Routing, Ticket};
+use raftkv_raft::{Distrust, Message, NodeId, Role, Term, Waits, node_id, number};
+use raftkv_replica::{Replica, SendPoint};
 
 /// More ticks than these pass before a node gives up.
 const PATIENCE_TICKS: u32 = 3 * ELECTION_TICKS;

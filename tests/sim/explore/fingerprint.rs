@@ -4,7 +4,7 @@
 //! Some fields are left out, each for a reason. A new field of the product counts until it is named
 //! here.
 
-use raftkv::wal::Recovered;
+use raftkv_wal::Recovered;
 use xxhash_rust::xxh3::xxh3_128;
 
 /// Type and name.
@@ -66,7 +66,7 @@ const FLOW: [Field; 6] = [
 /// The vote of a term that has a leader, or is over.
 pub const VOTE: [Field; 1] = [("HardState", "voted_for")];
 
-/// How batches share the log on disk is left out: a start finds the same entries (`tests/core/wal/`).
+/// How batches share the log on disk is left out: a start finds the same entries (`src/wal/tests/`).
 /// `also` are more fields that do not count.
 pub fn fingerprint(node: &str, on_disk: &Recovered, also: &[Field]) -> u128 {
     let on_disk = format!("{on_disk:?}");

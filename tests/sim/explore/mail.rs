@@ -2,8 +2,8 @@
 //! never. So messages are lost, repeated, delayed and reordered without events of their own.
 
 use super::rules::View;
-use raftkv::node::{NodeMessage, Peer};
-use raftkv::raft::{Index, Message, NodeId, Term};
+use raftkv_node::{NodeMessage, Peer};
+use raftkv_raft::{Index, Message, NodeId, Term};
 use std::collections::HashMap;
 use std::rc::Rc;
 

@@ -41,7 +41,7 @@
 //! - Numbers of ticks and random timeouts: a timeout may come at any time.
 //! - When a leader sends which entries: it may send any part of its log at any time.
 //! - Answers that change nothing at a node: they need not arrive.
-//! - How batches share the log on disk: `tests/core/wal/` cuts every batch everywhere.
+//! - How batches share the log on disk: `src/wal/tests/` cuts every batch everywhere.
 //! - Answers to pre-votes: everybody says yes. A node may change before it votes, so no promise depends
 //!   on them.
 //! - Which initial member acts first: they are alike.
@@ -61,7 +61,7 @@ mod replicas;
 mod rules;
 mod search;
 
-use raftkv::raft::node_id;
+use raftkv_raft::node_id;
 use replicas::{Input, Notices, next_life};
 use search::{Bounds, explore};
 

@@ -10,15 +10,15 @@ use super::mail::{Content, Letter, Mail, MessageId, SetId};
 use super::rules::{View, check_promises};
 use crate::disk::SimDisk;
 use crate::support::mem_disk::{Files, MemDisk};
-use raftkv::kv::{Command, Limits, NEWEST_LEVEL, WriteOp};
-use raftkv::node::{NodeConfig, NodeMessage, Peer, Standing};
-use raftkv::protocol::binary::hello::VERSION_MAX;
-use raftkv::raft::{
+use raftkv_kv::{Command, Limits, NEWEST_LEVEL, WriteOp};
+use raftkv_node::{NodeConfig, NodeMessage, Peer, Standing};
+use raftkv_protocol::binary::hello::VERSION_MAX;
+use raftkv_raft::{
     Entry, FOUNDING_TERM, HardState, Index, Member, Membership, Message, NodeId, PROMISE_MAX,
     Payload, RaftConfig, Role, Term, node_id, number,
 };
-use raftkv::replica::Replica;
-use raftkv::wal::{Recovered, Wal, WalConfig};
+use raftkv_replica::Replica;
+use raftkv_wal::{Recovered, Wal, WalConfig};
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::rc::Rc;

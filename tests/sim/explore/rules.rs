@@ -2,12 +2,12 @@
 //! simulator's judge (`tests/sim/invariants.rs`), which watches one long run instead.
 
 use super::replicas::{Heard, write_of};
-use raftkv::node::{Node, NodeMessage, Standing};
-use raftkv::raft::{
+use raftkv_node::{Node, NodeMessage, Standing};
+use raftkv_raft::{
     AppendOutcome, Entry, HardState, Index, Membership, Message, NodeId, Payload, Role, Term,
     quorum,
 };
-use raftkv::wal::Recovered;
+use raftkv_wal::Recovered;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;

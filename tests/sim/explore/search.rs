@@ -9,7 +9,7 @@
 use super::mail::{MessageId, SetId};
 use super::replicas::{Input, Messages, NODES_MAX, Notices, Replicas, StateId, Step, next_life};
 use super::rules::{Past, View};
-use raftkv::raft::{FOUNDING_TERM, NodeId, Term, node_id, number};
+use raftkv_raft::{FOUNDING_TERM, NodeId, Term, node_id, number};
 use std::collections::HashMap;
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};

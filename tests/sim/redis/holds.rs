@@ -5,8 +5,8 @@
 use super::Call;
 use super::commands::{Keys, NULL, integer};
 use crate::faults::{Counts, Fault};
-use raftkv::kv::{Outcome, Request};
-use raftkv::raft::Index;
+use raftkv_kv::{Outcome, Request};
+use raftkv_raft::Index;
 use std::collections::BTreeMap;
 
 /// No other job uses this database.

@@ -3,12 +3,12 @@
 use super::commands::{Data, Held, Keys, LARGE};
 use super::holds::QueueJob;
 use super::{Call, DATABASES, Job, KEYS, RedisModel, Step};
-use raftkv::kv::{
+use raftkv_kv::{
     Command, Request, RequestId, StepBuffer, TimedOp, Transaction, TransactionStep, WatchedBuffer,
     WriteOp,
 };
-use raftkv::protocol::redis::watch_step;
-use raftkv::raft::Index;
+use raftkv_protocol::redis::watch_step;
+use raftkv_raft::Index;
 use std::rc::Rc;
 
 /// With more members than this, jobs only delete. Snapshots have to fit through the slowest network.

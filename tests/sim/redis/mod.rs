@@ -14,9 +14,9 @@ mod streams;
 
 use super::faults::{Counts, Fault};
 use commands::{Data, Held, Keys, LARGE};
-use raftkv::kv::{Budget, Found, Outcome, ReadOp, Request, StepOutcome, Store};
-use raftkv::protocol::redis::store_request;
-use raftkv::raft::Index;
+use raftkv_kv::{Budget, Found, Outcome, ReadOp, Request, StepOutcome, Store};
+use raftkv_protocol::redis::store_request;
+use raftkv_raft::Index;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 

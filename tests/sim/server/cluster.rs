@@ -9,13 +9,13 @@ use super::tcp::{CLIENTS, PORT, Tcp, address};
 use crate::disk::SimDisk;
 use crate::trace::Trace;
 use crate::world::{MS, Micros, SECOND};
-use raftkv::config::{Config, Invocation, cluster_id};
-use raftkv::host::{self, simulation};
-use raftkv::node::{NodeConfig, SNAPSHOT_PIECE_BYTES};
-use raftkv::raft::node_id;
-use raftkv::replica::Replica;
-use raftkv::server::{Server, ServerError, TimedDisk, history_limits, limit_store};
-use raftkv::wal::{Identity, WalConfig};
+use raftkv_config::{Config, Invocation, cluster_id};
+use raftkv_host::{self as host, simulation};
+use raftkv_node::{NodeConfig, SNAPSHOT_PIECE_BYTES};
+use raftkv_raft::node_id;
+use raftkv_replica::Replica;
+use raftkv_server::{Server, ServerError, TimedDisk, history_limits, limit_store};
+use raftkv_wal::{Identity, WalConfig};
 use std::cell::{Cell, RefCell};
 use std::ffi::OsString;
 use std::future::poll_fn;
@@ -52,7 +52,7 @@ pub struct Cluster {
     /// The chance that a process has a queue for its disk.
     pub queues: Cell<f64>,
     /// Checks a node after each turn, and returns its resident memory. Otherwise that is constant.
-    pub memory_model: Option<fn(usize, &raftkv::node::Node) -> usize>,
+    pub memory_model: Option<fn(usize, &raftkv_node::Node) -> usize>,
     pub excuses: RefCell<Excuses>,
     pub tcp: Rc<RefCell<Tcp>>,
     pub journal: RefCell<Journal>,
@@ -113,11 +113,7 @@ impl Cluster {
     }
 
     /// `None`: the node does not run.
-    pub fn inspect<T>(
-        &self,
-        node: usize,
-        look: impl FnOnce(&raftkv::node::Node) -> T,
-    ) -> Option<T> {
+    pub fn inspect<T>(&self, node: usize, look: impl FnOnce(&raftkv_node::Node) -> T) -> Option<T> {
         self.nodes[node].server.borrow().as_ref().map(|server| look(server.node()))
     }
 
@@ -187,7 +183,7 @@ impl Cluster {
 
     /// SIGTERM. Does not wait.
     pub fn ask_to_stop(&self, number: usize) {
-        simulation::on(self.nodes[number].machine.clone(), raftkv::net::ask_this_process_to_stop);
+        simulation::on(self.nodes[number].machine.clone(), raftkv_net::ask_this_process_to_stop);
     }
 
     pub async fn stop(&self, number: usize) {
@@ -302,7 +298,7 @@ impl Cluster {
             Some(
                 raft.leader()
                     .filter(|_| raft.log().term_at(applied) == Some(raft.term()))
-                    .map(raftkv::raft::number),
+                    .map(raftkv_raft::number),
             )
         };
         let is_agreed = async || {

@@ -29,7 +29,7 @@ const WRITES: &[&str] = &[
 ];
 
 /// Returns the node's resident memory.
-pub fn check_memory(number: usize, node: &raftkv::node::Node) -> usize {
+pub fn check_memory(number: usize, node: &raftkv_node::Node) -> usize {
     let bytes = BASE_BYTES + node.machine().store().stored_bytes();
     assert!(bytes <= LIMIT_BYTES, "raft-{number} takes {bytes} bytes, and would be killed");
     assert!(!node.machine().has_suspended_index(), "raft-{number} has lost an index");

@@ -2,7 +2,7 @@
 
 use super::client::{Client, Lost};
 use super::excuses::Harm;
-use raftkv::util::protobuf::{Fields, put_bytes, put_number};
+use raftkv_util::protobuf::{Fields, put_bytes, put_number};
 
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;

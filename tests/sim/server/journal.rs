@@ -5,8 +5,8 @@
 
 use super::returns::{Pop, Returned};
 use crate::world::Micros;
-use raftkv::kv::{LeaseId, Machine, Outcome};
-use raftkv::raft::{Entry, Index, Payload, Raft, Term};
+use raftkv_kv::{LeaseId, Machine, Outcome};
+use raftkv_raft::{Entry, Index, Payload, Raft, Term};
 use std::collections::BTreeMap;
 use std::ops::Range;
 

@@ -1,9 +1,9 @@
-//! The machine of a node, as its server sees it through `raftkv::host`.
+//! The machine of a node, as its server sees it through `raftkv_host`.
 
 use super::tcp::{CLIENTS, EndId, PORT, Tcp, address};
 use crate::disk::SimDisk;
 use crate::world::Micros;
-use raftkv::host::simulation::{Event, Host, Listener, Socket};
+use raftkv_host::simulation::{Event, Host, Listener, Socket};
 use std::cell::{Cell, RefCell};
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;

@@ -72,7 +72,7 @@ use client::Client;
 use cluster::{Cluster, TIMEOUT, Task, join};
 use oracle::{Operation, Outcome};
 use plan::{Password, Plan};
-use raftkv::kv::NEWEST_LEVEL;
+use raftkv_kv::NEWEST_LEVEL;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;

@@ -6,8 +6,8 @@ use super::cluster::join;
 use super::excuses::Event;
 use super::logins::PASSWORD;
 use crate::world::{MS, Micros, SECOND};
-use raftkv::kv::{FeatureLevel, NEWEST_LEVEL};
-use raftkv::wal::{Disk, LEAVE_FILE};
+use raftkv_kv::{FeatureLevel, NEWEST_LEVEL};
+use raftkv_wal::{Disk, LEAVE_FILE};
 
 /// Repeats a command until it is acknowledged. Each failure needs an excuse.
 pub async fn insist(run: &Run, line: &str) -> String {

@@ -4,7 +4,7 @@ use super::logins::PASSWORD;
 use super::store::STORE_BYTES_MAX;
 use crate::faults::{Strike, Swarm};
 use crate::world::{Micros, SECOND};
-use raftkv::kv::{FeatureLevel, NEWEST_LEVEL};
+use raftkv_kv::{FeatureLevel, NEWEST_LEVEL};
 
 /// How the user `default` gets its password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

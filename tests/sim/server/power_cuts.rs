@@ -11,7 +11,7 @@ use crate::faults::QUEUES;
 use crate::seeds::{self, say};
 use crate::trace::Trace;
 use crate::world::{MS, Micros, SECOND};
-use raftkv::raft::Role;
+use raftkv_raft::Role;
 
 const RUNS: u64 = 24;
 /// Longer than any election takes.
@@ -150,7 +150,7 @@ impl Run<'_> {
         cluster.kill(nodes[0]);
         cluster.nodes[nodes[1]].machine.replace_disk();
         self.start(&nodes);
-        let votes = |node: &raftkv::node::Node| {
+        let votes = |node: &raftkv_node::Node| {
             node.raft().role() == Role::Follower && node.raft().membership_is_committed()
         };
         let has_joined = async || cluster.inspect(nodes[1], votes) == Some(true);

@@ -66,11 +66,7 @@ impl Cluster {
     }
 
     /// `None`: the node does not run.
-    pub fn inspect<T>(
-        &self,
-        node: usize,
-        look: impl FnOnce(&raftkv::node::Node) -> T,
-    ) -> Option<T> {
+    pub fn inspect<T>(&self, node: usize, look: impl FnOnce(&raftkv_node::Node) -> T) -> Option<T> {
         self.0.inspect(node, look)
     }
 

@@ -6,7 +6,7 @@
 
 use super::cluster::Cluster;
 use super::oracle::{NOBODY, Operation, Outcome};
-use raftkv::raft::Index;
+use raftkv_raft::Index;
 
 const RETURN_POP: u8 = 44;
 const SETTLE_DELIVERIES: u8 = 56;

@@ -3,7 +3,7 @@
 //! everything that was committed before it began.
 
 use super::cluster::{Cluster, Envelope};
-use raftkv::raft::{Entry, Index, Message, NodeId, ReadId, Term};
+use raftkv_raft::{Entry, Index, Message, NodeId, ReadId, Term};
 use std::collections::BTreeMap;
 
 #[derive(Default)]

@@ -2,8 +2,8 @@
 //! loses, and when the network delivers a message.
 
 use super::core::{command, config};
-use raftkv::raft::Waits;
-use raftkv::raft::{
+use raftkv_raft::Waits;
+use raftkv_raft::{
     ConfirmedRead, Entry, HardState, Index, Message, NodeId, Position, ProposeError, Raft,
     RaftConfig, ReadId, Ready, Restored, SnapshotChunk, SnapshotRead,
 };

@@ -1,8 +1,8 @@
 //! One core in a chosen state, driven by hand, and short names for messages.
 
-use raftkv::raft::Restored;
-use raftkv::raft::Waits;
-use raftkv::raft::{
+use raftkv_raft::Restored;
+use raftkv_raft::Waits;
+use raftkv_raft::{
     AppendOutcome, Entry, HardState, Index, Message, NodeId, Payload, Raft, RaftConfig, Ready,
     Round, Term,
 };

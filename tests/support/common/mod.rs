@@ -5,6 +5,8 @@
 //! - `checker`: the rules that they must keep
 //! - `text` and `trace`: what happens, as text
 
+#![allow(dead_code, reason = "`core` and `raft` each use a part")]
+
 pub mod checker;
 pub mod cluster;
 pub mod core;

@@ -1,7 +1,7 @@
 //! Messages and entries as short text. `3@2` is the entry with index 3 and term 2. `1@2` before a role
 //! is node 1 in term 2.
 
-use raftkv::raft::{AppendOutcome, Entry, Member, Membership, Message, NodeId, Payload};
+use raftkv_raft::{AppendOutcome, Entry, Member, Membership, Message, NodeId, Payload};
 
 pub fn entry(entry: &Entry) -> String {
     let what = match &entry.payload {

@@ -2,7 +2,7 @@
 
 use super::cluster::{Cluster, Server};
 use super::text;
-use raftkv::raft::{Entry, HardState, Index, NodeId, Position};
+use raftkv_raft::{Entry, HardState, Index, NodeId, Position};
 
 /// What one can see of a server from outside.
 pub struct Look {

@@ -3,9 +3,9 @@
 //! Its log has all that the node knows to be committed, as every later leader's has (section 5.4.3).
 
 use super::{Victim, address, name, others, own_id};
-use raftkv::kv::{Answer, Command, Request, WriteOp};
-use raftkv::node::{NodeMessage, Standing};
-use raftkv::raft::{
+use raftkv_kv::{Answer, Command, Request, WriteOp};
+use raftkv_node::{NodeMessage, Standing};
+use raftkv_raft::{
     AppendOutcome, Entry, Index, Member, Membership, Message, NodeId, Payload, Position, Role,
     Waits,
 };

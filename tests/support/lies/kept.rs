@@ -1,8 +1,8 @@
 //! What a node may not take back: its term, its vote, and what it knows to be committed.
 
 use crate::support::mem_disk::MemDisk;
-use raftkv::raft::{Entry, HardState, Index, Position};
-use raftkv::replica::Replica;
+use raftkv_raft::{Entry, HardState, Index, Position};
+use raftkv_replica::Replica;
 use std::collections::BTreeMap;
 
 #[derive(Default)]

@@ -2,11 +2,11 @@
 //! near the node's own, because there its code has something to decide.
 
 use super::{Victim, address, name, others, own_id};
-use raftkv::kv::{Answer, Command, Failure, FailureCode, Machine, NEWEST_LEVEL, WriteOp};
-use raftkv::node::Forward;
-use raftkv::node::{Applicant, DiskSpace, NodeMessage, Standing};
-use raftkv::protocol::binary::forward::of_fields;
-use raftkv::raft::{AppendOutcome, Entry, Index, Member, Membership, Message, Payload, Term};
+use raftkv_kv::{Answer, Command, Failure, FailureCode, Machine, NEWEST_LEVEL, WriteOp};
+use raftkv_node::Forward;
+use raftkv_node::{Applicant, DiskSpace, NodeMessage, Standing};
+use raftkv_protocol::binary::forward::of_fields;
+use raftkv_raft::{AppendOutcome, Entry, Index, Member, Membership, Message, Payload, Term};
 
 impl Victim<'_> {
     /// The receiver of the oldest message answers. If it has no answer, the next one does.

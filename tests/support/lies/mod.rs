@@ -16,15 +16,15 @@ mod messages;
 use crate::support::mem_disk::MemDisk;
 use crate::targets::input::Input;
 use kept::Kept;
-use raftkv::kv::{
+use raftkv_kv::{
     BackupRequest, Command, Limits, MemberRequest, Range, ReadOp, Request, RequestId, WriteOp,
 };
-use raftkv::node::{self, NodeMessage, Peer, Routing, Standing};
-use raftkv::protocol::binary::hello::VERSION_MAX;
-use raftkv::protocol::binary::peer;
-use raftkv::raft::{NodeId, RaftConfig, Waits, node_id, number};
-use raftkv::replica::Replica;
-use raftkv::wal::WalConfig;
+use raftkv_node::{self as node, NodeMessage, Peer, Routing, Standing};
+use raftkv_protocol::binary::hello::VERSION_MAX;
+use raftkv_protocol::binary::peer;
+use raftkv_raft::{NodeId, RaftConfig, Waits, node_id, number};
+use raftkv_replica::Replica;
+use raftkv_wal::WalConfig;
 
 /// Small enough for several snapshots in one run, and for a log that is partly on disk only.
 const SNAPSHOT_LOG_BYTES: usize = 2 << 10;

@@ -1,15 +1,15 @@
 //! A connection that says hello like a node, and then whatever a test wants.
 
 use super::{Cluster, Info};
-use raftkv::kv::Limits;
-use raftkv::node::{NodeMessage, Standing};
-use raftkv::protocol::binary::credentials::{ExchangeMessage, NodeCredentials, ProcessKey};
-use raftkv::protocol::binary::frame::{self, FrameStep};
-use raftkv::protocol::binary::hello::{
+use raftkv_kv::Limits;
+use raftkv_node::{NodeMessage, Standing};
+use raftkv_protocol::binary::credentials::{ExchangeMessage, NodeCredentials, ProcessKey};
+use raftkv_protocol::binary::frame::{self, FrameStep};
+use raftkv_protocol::binary::hello::{
     Hello, HelloReply, Refused, Speaker, VERSION_MAX, VERSION_MIN,
 };
-use raftkv::protocol::binary::peer;
-use raftkv::protocol::binary::proof::Greetings;
+use raftkv_protocol::binary::peer;
+use raftkv_protocol::binary::proof::Greetings;
 use std::array::from_fn;
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -15,7 +15,7 @@ pub use program::Program;
 pub use std::net::TcpStream as Stream;
 
 use raftkv::client::{Client, ClientConfig};
-use raftkv::net::ResolverConfig;
+use raftkv_net::ResolverConfig;
 use rustix::process::{Pid, Signal, kill_process};
 use socket2::{Domain, SockRef, Socket, Type};
 use std::fs::{self, File};

@@ -1,8 +1,8 @@
 //! Gives `ureq` our resolver, because a static program cannot call `getaddrinfo`, and our TLS.
 
 use super::early_answers::EarlyAnswers;
-use crate::net::tls::{PemFile, StoreTls, StoreTrust, TlsStream, Verification};
-use crate::net::{ResolverConfig, resolve_blocking};
+use raftkv_net::tls::{PemFile, StoreTls, StoreTrust, TlsStream, Verification};
+use raftkv_net::{ResolverConfig, resolve_blocking};
 use std::fmt;
 use std::io::{self, Read, Write};
 use std::sync::{Arc, OnceLock};

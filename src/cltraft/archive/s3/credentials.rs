@@ -3,9 +3,9 @@
 use super::http::{HttpAnswer, HttpClient, HttpRequest};
 use super::settings::{Profile, amazon_endpoint, variable};
 use super::xml;
-use crate::util::json::Json;
-use crate::util::watched_files::read_file;
 use jiff::Timestamp;
+use raftkv_host::watched_files::read_file;
+use raftkv_util::json::Json;
 use std::process::{Command, Stdio};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};

@@ -9,10 +9,10 @@ mod settings;
 mod xml;
 
 use super::target::{PutError, Target, VisitPage};
-use crate::util::base64;
 use credentials::{CredentialCache, Credentials};
 use http::{CONCURRENCY, HttpAnswer, HttpClient, HttpRequest};
 use md5::{Digest, Md5};
+use raftkv_util::base64;
 use rusty_s3::{Bucket, Method, UrlStyle, signing};
 use settings::{Profile, amazon_endpoint, variable};
 use std::sync::{Mutex, MutexGuard};

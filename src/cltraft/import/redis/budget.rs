@@ -8,9 +8,9 @@
 
 use super::connection::{RedisConnection, Reply};
 use super::info::Info;
-use crate::cltraft::command_line::units::format_bytes;
-use crate::kv::Limits;
-use crate::kv::collections::Type;
+use crate::command_line::units::format_bytes;
+use raftkv_kv::Limits;
+use raftkv_kv::collections::Type;
 
 pub(super) const STOP_EVICTION: &str =
     "Raise its maxmemory, or run CONFIG SET maxmemory-policy noeviction";

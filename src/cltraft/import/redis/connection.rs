@@ -1,11 +1,11 @@
 //! A blocking connection to Redis that pipelines commands, in RESP2.
 
 use super::super::socket::{Stream, connect, connect_unix, in_words};
-use crate::cltraft::command_line::import::{Endpoint, RedisAddress, RedisSource};
-use crate::cltraft::login;
-use crate::kv::DEFAULT_USER;
-use crate::net::tls::{StoreTls, TlsCredentials};
-use crate::util::resp::{put_array, put_bulk};
+use crate::command_line::import::{Endpoint, RedisAddress, RedisSource};
+use crate::login;
+use raftkv_kv::DEFAULT_USER;
+use raftkv_net::tls::{StoreTls, TlsCredentials};
+use raftkv_util::resp::{put_array, put_bulk};
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::str::FromStr;
 use std::time::Duration;

@@ -3,12 +3,12 @@
 use super::super::Target;
 use super::info::Info;
 use super::snapshot::Counts;
-use crate::cltraft::Exit;
-use crate::cltraft::command_line::units::format_bytes;
-use crate::cltraft::commands::{CliError, To};
-use crate::logging::clean;
-use crate::protocol::acl::names_in;
-use crate::util::json::Object;
+use crate::Exit;
+use crate::command_line::units::format_bytes;
+use crate::commands::{CliError, To};
+use raftkv_logging::clean;
+use raftkv_protocol::acl::names_in;
+use raftkv_util::json::Object;
 use std::collections::BTreeSet;
 
 /// Replicas, Sentinels and operators send these commands. No application depends on them.

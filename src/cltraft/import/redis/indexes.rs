@@ -7,11 +7,11 @@
 use super::connection::{RedisConnection, Reply};
 use super::session::Session;
 use super::words::is;
-use crate::client::{Client, ClientConfig, ClientError};
-use crate::cltraft::backup::indexes::change_in_words;
-use crate::cltraft::complain;
-use crate::kv::search::Definition;
-use crate::kv::{Alias, Definitions, IndexChange, SavedIndex, SearchItem};
+use crate::backup::indexes::change_in_words;
+use crate::complain;
+use raftkv_client::{Client, ClientConfig, ClientError};
+use raftkv_kv::{Alias, Definitions, IndexChange, SavedIndex, SearchItem};
+use raftkv_search::Definition;
 use std::collections::BTreeSet;
 
 const SKIPPED_KEYS: &str = "SKIPINITIALSCAN leaves out the keys that are older than it, and raftkv \

@@ -2,7 +2,7 @@
 //! them.
 
 use super::connection::{NEEDS_PASSWORD, RedisConnection, Reply};
-use crate::protocol::redis::find;
+use raftkv_protocol::redis::find;
 use std::collections::BTreeMap;
 
 /// Commands that change no key, and that raftkv's table of commands may lack.

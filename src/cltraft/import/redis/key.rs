@@ -3,10 +3,11 @@
 
 use super::budget::{Budget, Pace};
 use super::connection::{RedisConnection, Reply, UNEXPECTED};
-use crate::cltraft::backup::capacity::{check_element, check_name, check_value};
-use crate::kv::collections::{Collection, Consumer, EntryId, Group, Layout, Pending, Top, Type};
-use crate::kv::{Limits, json};
-use crate::util::resp::{put_array, put_bulk};
+use crate::backup::capacity::{check_element, check_name, check_value};
+use raftkv_json as json;
+use raftkv_kv::Limits;
+use raftkv_kv::collections::{Collection, Consumer, EntryId, Group, Layout, Pending, Top, Type};
+use raftkv_util::resp::{put_array, put_bulk};
 use std::collections::VecDeque;
 
 /// What a command with a short reply takes in Redis, in bytes.

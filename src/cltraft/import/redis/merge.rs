@@ -10,16 +10,16 @@ use super::super::spool::Spool;
 use super::libraries::{LIST_LIBRARIES, has_namesake, library_name, listed_libraries};
 use super::session::Session;
 use super::snapshot::Counts;
-use crate::client::{Client, ClientConfig};
-use crate::cltraft::backup::capacity::{Capacity, Footprint, KeyFootprint, key_in_words};
-use crate::cltraft::backup::indexes::change_in_words;
-use crate::cltraft::backup::merge_writer::MergeWriter;
-use crate::cltraft::backup::take_with_indexes;
-use crate::cltraft::command_line::import::OnConflict;
-use crate::cltraft::commands::{CliError, nothing_done};
-use crate::cltraft::complain;
-use crate::kv::collections::{Pair, Type};
-use crate::kv::{Data, Definitions, IndexChange, Load, LoadStep, Record, SavedKey};
+use crate::backup::capacity::{Capacity, Footprint, KeyFootprint, key_in_words};
+use crate::backup::indexes::change_in_words;
+use crate::backup::merge_writer::MergeWriter;
+use crate::backup::take_with_indexes;
+use crate::command_line::import::OnConflict;
+use crate::commands::{CliError, nothing_done};
+use crate::complain;
+use raftkv_client::{Client, ClientConfig};
+use raftkv_kv::collections::{Pair, Type};
+use raftkv_kv::{Data, Definitions, IndexChange, Load, LoadStep, Record, SavedKey};
 use std::collections::HashMap;
 use std::io;
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_seed};
@@ -120,7 +120,7 @@ impl Counts {
             let Some(removal) = removal else { continue };
             self.merge.note_conflict(&change_in_words(&change));
             if policy != OnConflict::Overwrite {
-                self.indexes.take(crate::kv::SearchItem::Change(removal));
+                self.indexes.take(raftkv_kv::SearchItem::Change(removal));
             }
         }
     }

@@ -24,8 +24,8 @@ use super::super::commands::{CliError, nothing_done};
 use super::super::complain;
 use super::Target;
 use super::spool::Spool;
-use crate::client::{Client, ClientConfig};
-use crate::cltraft::command_line::import::{ImportPlan, OnConflict};
+use crate::command_line::import::{ImportPlan, OnConflict};
+use raftkv_client::{Client, ClientConfig};
 use snapshot::Counts;
 
 const NOT_COPIED: &str = "not copied: Redis's users, settings and scripts";

@@ -11,15 +11,15 @@ use super::session::Session;
 use super::shards::Shard;
 use super::snapshot::{self, Counts, Reading};
 use super::{NOT_COPIED, Spool, deliver, dry_run};
-use crate::client::{Client, ClientConfig};
-use crate::cltraft::backup::capacity::key_in_words;
-use crate::cltraft::command_line::import::{ImportPlan, RedisSource};
-use crate::cltraft::commands::{CliError, To, nothing_done};
-use crate::cltraft::{Exit, complain};
-use crate::kv::redis::DATABASES;
-use crate::kv::{Data, Limits, SavedKey, SearchItem};
-use crate::util::json::Object;
-use crate::util::stamp::unix_ms;
+use crate::backup::capacity::key_in_words;
+use crate::command_line::import::{ImportPlan, RedisSource};
+use crate::commands::{CliError, To, nothing_done};
+use crate::{Exit, complain};
+use raftkv_client::{Client, ClientConfig};
+use raftkv_host::stamp::unix_ms;
+use raftkv_kv::redis::DATABASES;
+use raftkv_kv::{Data, Limits, SavedKey, SearchItem};
+use raftkv_util::json::Object;
 use std::collections::{HashSet, VecDeque};
 use std::time::{Duration, Instant};
 use xxhash_rust::xxh3::xxh3_128;
@@ -40,7 +40,7 @@ const UNLISTED_INDEXES: &str =
 const LOST_MASTER: &str = "this replica has lost its master, so the copy may lack the master's later \
     writes. If the master runs, import from it with";
 
-pub(in crate::cltraft::import) fn import(
+pub(in crate::import) fn import(
     client: &mut Client,
     config: &ClientConfig,
     (source, plan): (&RedisSource, &ImportPlan),

@@ -6,10 +6,10 @@
 
 use super::connection::{RedisConnection, Reply};
 use super::follow::writes::Batch;
-use crate::client::{Client, ClientConfig, parse_address};
-use crate::cltraft::command_line::import::Endpoint;
-use crate::cltraft::complain;
-use crate::kv::NO_LIBRARY;
+use crate::command_line::import::Endpoint;
+use crate::complain;
+use raftkv_client::{Client, ClientConfig, parse_address};
+use raftkv_kv::NO_LIBRARY;
 use std::thread;
 use std::time::Duration;
 

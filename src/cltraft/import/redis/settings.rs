@@ -5,11 +5,11 @@
 use super::budget::setting;
 use super::connection::RedisConnection;
 use super::info::Info;
-use crate::cltraft::command_line::import::{RedisSource, Source};
-use crate::kv::DEFAULT_USER;
-use crate::kv::redis::USUAL_DATABASES;
-use crate::logging::clean;
-use crate::util::json::Object;
+use crate::command_line::import::{RedisSource, Source};
+use raftkv_kv::DEFAULT_USER;
+use raftkv_kv::redis::USUAL_DATABASES;
+use raftkv_logging::clean;
+use raftkv_util::json::Object;
 
 const EVICTION: &str = "set --maxmemory-policy, or --evictable for a part of the keys";
 const NOTIFICATIONS: &str = "set --notify-keyspace-events";
@@ -41,7 +41,7 @@ const VITAL: [(&str, &str); 3] =
 /// The rules of a default user whom nobody has restricted.
 const OPEN_RULES: [&str; 7] = ["on", "nopass", "sanitize-payload", "~*", "&*", "alldbs", "+@all"];
 
-pub(in crate::cltraft::import) struct UncopiedSetting {
+pub(in crate::import) struct UncopiedSetting {
     name: &'static str,
     /// `None`: the source does not tell it.
     value: Option<String>,

@@ -5,8 +5,8 @@
 
 use super::connection::{RedisConnection, Route, UNEXPECTED};
 use super::info::Info;
-use crate::cltraft::command_line::import::{Endpoint, RedisAddress, RedisSource};
-use crate::protocol::redis::HASH_SLOTS;
+use crate::command_line::import::{Endpoint, RedisAddress, RedisSource};
+use raftkv_protocol::redis::HASH_SLOTS;
 use std::ops::RangeInclusive;
 
 const REPAIR: &str = "Repair the Redis Cluster, or import the files of each shard with --merge";

@@ -5,13 +5,13 @@ use super::super::Target;
 use super::super::spool::Spool;
 use super::indexes::SourceIndexes;
 use super::merge::MergePlan;
-use crate::cltraft::backup::capacity::{Footprint, KeyFootprint, key_in_words};
-use crate::cltraft::backup::records::RecordSink;
-use crate::cltraft::command_line::units::format_bytes;
-use crate::cltraft::complain;
-use crate::cltraft::progress::ProgressLine;
-use crate::kv::redis::DATABASES;
-use crate::kv::{Data, RdbItem, RdbReader, SavedKey};
+use crate::backup::capacity::{Footprint, KeyFootprint, key_in_words};
+use crate::backup::records::RecordSink;
+use crate::command_line::units::format_bytes;
+use crate::complain;
+use crate::progress::ProgressLine;
+use raftkv_kv::redis::DATABASES;
+use raftkv_kv::{Data, RdbItem, RdbReader, SavedKey};
 use std::collections::BTreeSet;
 use std::io::{ErrorKind, Read};
 
@@ -76,7 +76,7 @@ pub(super) fn collect(
             target.loading,
             keep,
             target.capacity.limits,
-            crate::kv::OnExisting::Yield,
+            raftkv_kv::OnExisting::Yield,
         )?,
         progress: ProgressLine::on_stderr(),
         now_ms,

@@ -1,6 +1,6 @@
 //! The words of a command as Redis logs it, for its replicas and in its append-only file.
 
-use crate::kv::json::{Path, PathRules, Unpaced, finish};
+use raftkv_json::{Path, PathRules, Unpaced, finish};
 use std::collections::{HashMap, HashSet};
 
 pub(super) fn is(word: &[u8], names: &[&str]) -> bool {

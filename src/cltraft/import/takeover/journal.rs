@@ -1,9 +1,9 @@
 //! Rebuilds the state from the journal among the append-only files of a node (`takeover/journal/`).
 
 use super::receipt::{cannot, hash_of};
-use crate::cltraft::backup::history;
-use crate::kv::{Loader, Machine};
-use crate::takeover::{
+use crate::backup::history;
+use raftkv_kv::{Loader, Machine};
+use raftkv_takeover::{
     COMMENT_START, JournalReader, JournalRecord, RedisFiles, comment_on_base, is_marked,
 };
 use std::io;

@@ -10,18 +10,18 @@ mod restart;
 mod source;
 
 use super::redis::files::read_state;
-use crate::cltraft::backup::new_directory::NewDirectory;
-use crate::cltraft::commands::CliError;
-use crate::cltraft::{Exit, complain, exit_of};
-use crate::kv::RdbStream;
-use crate::takeover::{EXIT_REFUSED, RECEIPT_FILE, SAVED_FILES, TakeoverPlan};
-use crate::wal::{Disk, FileDisk, holds_log, holds_snapshot};
+use crate::backup::new_directory::NewDirectory;
+use crate::commands::CliError;
+use crate::{Exit, complain, exit_of};
+use raftkv_kv::RdbStream;
+use raftkv_takeover::{EXIT_REFUSED, RECEIPT_FILE, SAVED_FILES, TakeoverPlan};
+use raftkv_wal::{Disk, FileDisk, holds_log, holds_snapshot};
 use receipt::Receipt;
 use rustix::process::{Signal, set_parent_process_death_signal};
 use std::process::ExitCode;
 
 /// `None`: no server has started this process.
-pub(in crate::cltraft) fn main() -> Option<ExitCode> {
+pub(crate) fn main() -> Option<ExitCode> {
     let plan = TakeoverPlan::from_arguments(&mut std::env::args_os().skip(1))?;
     // An orphan would keep the directory locked against the next start.
     let _ = set_parent_process_death_signal(Some(Signal::KILL));

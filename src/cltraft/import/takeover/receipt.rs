@@ -1,8 +1,8 @@
 //! What Redis's files held when the node took them over: a line with the hash and the name of each.
 
 use super::source::all_files;
-use crate::takeover::{KnownFiles, RECEIPT_FILE, RedisFiles, SAVED_FILES};
-use crate::util::private_files;
+use raftkv_host::private_files;
+use raftkv_takeover::{KnownFiles, RECEIPT_FILE, RedisFiles, SAVED_FILES};
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;

@@ -6,10 +6,10 @@
 
 use super::receipt::{cannot, hash_of};
 use super::source;
-use crate::cltraft::backup::history;
-use crate::cltraft::complain;
-use crate::kv::RdbStream;
-use crate::takeover::{KnownFiles, TakeoverPlan, is_earlier_journal, is_marked};
+use crate::backup::history;
+use crate::complain;
+use raftkv_kv::RdbStream;
+use raftkv_takeover::{KnownFiles, TakeoverPlan, is_earlier_journal, is_marked};
 use std::cell::LazyCell;
 use std::path::Path;
 

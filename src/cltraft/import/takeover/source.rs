@@ -1,8 +1,8 @@
 //! Which files a Redis has left, and which of them it would load.
 
 use super::receipt::hash_of;
-use crate::kv::RdbRole;
-use crate::takeover::{COMMENT_START, RedisFiles, comment_on_base};
+use raftkv_kv::RdbRole;
+use raftkv_takeover::{COMMENT_START, RedisFiles, comment_on_base};
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;

@@ -10,12 +10,12 @@ use super::elements::{
 };
 use super::report::Verdict;
 use super::spill::SpillFile;
-use crate::kv::collections::{Collection, EntryId, Type};
-use crate::kv::intents::IntentKind;
-use crate::kv::undo::{ListPlace, Patch, sum_of};
-use crate::kv::{Data, Stay, Stored};
-use crate::raft::Index;
 use packed::Block;
+use raftkv_kv::collections::{Collection, EntryId, Type};
+use raftkv_kv::intents::IntentKind;
+use raftkv_kv::undo::{ListPlace, Patch, sum_of};
+use raftkv_kv::{Data, Stay, Stored};
+use raftkv_raft::Index;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 

@@ -2,13 +2,13 @@
 //! are sorted by the names of the elements. A block is read when one of its elements is needed.
 
 use super::{Doomed, Loss, LostElement, Since};
-use crate::cltraft::undo::elements::{Element, Name, element_in, elements_of};
-use crate::cltraft::undo::report::Verdict;
-use crate::cltraft::undo::spill::SpillFile;
-use crate::kv::collections::{Collection, EntryId, Type};
-use crate::kv::undo::{ListPlace, UNDO_ELEMENTS_MAX};
-use crate::kv::{Data, Stay};
-use crate::util::codec::{
+use crate::undo::elements::{Element, Name, element_in, elements_of};
+use crate::undo::report::Verdict;
+use crate::undo::spill::SpillFile;
+use raftkv_kv::collections::{Collection, EntryId, Type};
+use raftkv_kv::undo::{ListPlace, UNDO_ELEMENTS_MAX};
+use raftkv_kv::{Data, Stay};
+use raftkv_util::codec::{
     Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u64, read_list,
 };
 use std::collections::VecDeque;

@@ -2,7 +2,7 @@
 //! decide when a command pauses, but no result.
 
 use super::{Collection, Form, Large, Layout, OrderHash, StoredElement};
-use crate::kv::collections::leaf::Leaf;
+use crate::collections::leaf::Leaf;
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -10,7 +10,7 @@ use std::rc::Rc;
 const CUT_ELEMENTS_MIN: usize = 8;
 
 /// What one call of [`Collection::remove_some`] has done.
-pub(crate) struct Removed {
+pub struct Removed {
     pub elements: usize,
     /// How many leaves and single elements it has had to look at.
     pub visits: usize,
@@ -35,7 +35,7 @@ impl Collection {
 
     /// Removes the matching elements from this rank to the end of its leaf. Returns the first rank of
     /// the next leaf. The collection must be a tree, and no list.
-    pub(in crate::kv::collections) fn remove_in_leaf(
+    pub(in crate::collections) fn remove_in_leaf(
         &mut self,
         rank: usize,
         matches: &dyn Fn(StoredElement<'_>) -> bool,
@@ -110,7 +110,7 @@ impl Large {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::store::evacuation::{Evacuation, STRIPES};
+    use crate::store::evacuation::{Evacuation, STRIPES};
     use std::collections::BTreeSet;
 
     fn summary(it: &Collection) -> (usize, u64, u64, usize, usize) {

@@ -5,7 +5,7 @@
 //! keys are smaller or larger than the others.
 
 use super::large_keys::LARGE_SCRATCH_BYTES;
-use crate::kv::search::Cost;
+use raftkv_search::Cost;
 
 /// The share of its cost that a key is taken to need until one is built.
 const ASSUMED_SHARE: f64 = 0.25;

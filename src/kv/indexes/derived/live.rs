@@ -7,13 +7,13 @@ use super::forecast::{Forecast, Survey};
 use super::large_keys::LargeKeys;
 use super::ranges::{count_under, records_under, successor_of};
 use super::rate_table::RateTable;
-use crate::kv::KeyRecord;
-use crate::kv::collections::Collection;
-use crate::kv::indexes::content::state_of;
-use crate::kv::indexes::definitions::SavedIndex;
-use crate::kv::search::{Cost, FIRST_PAGE_BYTES, KeyType, Rates, Remains, SearchIndex};
-use crate::kv::table::Table;
-use crate::raft::Index;
+use crate::KeyRecord;
+use crate::collections::Collection;
+use crate::indexes::content::state_of;
+use crate::indexes::definitions::SavedIndex;
+use crate::table::Table;
+use raftkv_raft::Index;
+use raftkv_search::{Cost, FIRST_PAGE_BYTES, KeyType, Rates, Remains, SearchIndex};
 use std::mem::{replace, take};
 use std::rc::Rc;
 
@@ -25,7 +25,7 @@ const DEFINITION_BYTES: usize = 1024;
 const DEFINITION_ITEM_BYTES: usize = 400;
 const DEFINITION_COPIES: usize = 4;
 
-pub(in crate::kv::indexes) struct LiveIndex {
+pub(in crate::indexes) struct LiveIndex {
     pub saved: SavedIndex,
     pub index: SearchIndex,
     /// In order, and none begins with another.

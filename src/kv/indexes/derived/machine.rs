@@ -1,27 +1,27 @@
 //! The work on indexes that no entry waits for, and what a node asks in order to plan it.
 
 use super::Derived;
-use crate::kv::{IndexBudget, Machine, Store};
+use crate::{IndexBudget, Machine, Store};
 
 impl Machine {
     /// Whether [`Machine::update_indexes`] would do anything.
-    pub(crate) fn has_stale_keys(&self) -> bool {
+    pub fn has_stale_keys(&self) -> bool {
         self.indexes.derived.as_ref().is_some_and(|it| !it.is_fresh(self.store()))
     }
 
     /// The same for [`Machine::build_indexes`].
-    pub(crate) fn has_index_builds(&self, room_bytes: usize) -> bool {
+    pub fn has_index_builds(&self, room_bytes: usize) -> bool {
         self.indexes.derived.as_ref().is_some_and(|it| it.has_builds(room_bytes))
     }
 
     /// The same for [`Machine::free_indexes`].
-    pub(crate) fn is_freeing_indexes(&self) -> bool {
+    pub fn is_freeing_indexes(&self) -> bool {
         self.indexes.derived.as_ref().is_some_and(|it| it.is_freeing())
     }
 
     /// Whether the store counts the size that each index will have.
     #[inline]
-    pub(crate) fn knows_index_sizes(&self) -> bool {
+    pub fn knows_index_sizes(&self) -> bool {
         self.indexes.derived.as_ref().is_none_or(|it| it.knows_sizes(self.store()))
     }
 
@@ -31,13 +31,13 @@ impl Machine {
         self.indexes.derived.as_ref().is_some_and(|it| it.has_suspended())
     }
 
-    pub(crate) fn build_indexes(&mut self, budget: IndexBudget) {
+    pub fn build_indexes(&mut self, budget: IndexBudget) {
         let revision = self.applied_revision();
         self.with_derived(|it, store| it.build(store, revision, budget));
     }
 
     /// Frees a part of what is left of indexes and searches, and lowers `work` by what that took.
-    pub(crate) fn free_indexes(&mut self, work: &mut u64) {
+    pub fn free_indexes(&mut self, work: &mut u64) {
         self.with_derived(|it, store| it.free(store, work));
     }
 

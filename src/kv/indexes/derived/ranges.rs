@@ -1,10 +1,10 @@
 //! The keys under the prefixes of an index. The prefixes are in order, and none begins with another.
 
-use crate::kv::KeyRecord;
-use crate::kv::table::Table;
+use crate::KeyRecord;
+use crate::table::Table;
 
 /// The lowest key above all that have this prefix.
-pub(in crate::kv::indexes) fn end_of(prefix: &[u8]) -> Option<Vec<u8>> {
+pub(in crate::indexes) fn end_of(prefix: &[u8]) -> Option<Vec<u8>> {
     let last = prefix.iter().rposition(|byte| *byte != u8::MAX)?;
     Some([&prefix[..last], &[prefix[last] + 1]].concat())
 }
@@ -19,7 +19,7 @@ fn prefixes_from<'a>(prefixes: &'a [Vec<u8>], start: &[u8]) -> &'a [Vec<u8>] {
 }
 
 /// The records from `start` on, in order.
-pub(in crate::kv::indexes) fn records_under<'a>(
+pub(in crate::indexes) fn records_under<'a>(
     table: &'a Table,
     prefixes: &'a [Vec<u8>],
     start: &'a [u8],

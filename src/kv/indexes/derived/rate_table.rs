@@ -1,7 +1,7 @@
 //! The rates (`search/cost.rs`) of prefixes, of the fields of hashes, and of the members of documents.
 
-use crate::kv::json::Path;
-use crate::kv::search::{Definition, KeyType, Rates};
+use raftkv_json::Path;
+use raftkv_search::{Definition, KeyType, Rates};
 use slab::Slab;
 use std::collections::BTreeMap;
 

@@ -6,13 +6,13 @@
 use super::Derived;
 use super::live::LiveIndex;
 use super::rate_table::RateTable;
-use crate::kv::collections::Collection;
-use crate::kv::entry::op::{Op, Ops};
-use crate::kv::indexes::content::key_type_of;
-use crate::kv::json::Path;
-use crate::kv::redis::{Db, Invocation, restored_text_bytes};
-use crate::kv::search::{Content, Cost, INDEXED_BYTES_MAX, KeyType, Rates};
-use crate::kv::{Load, LoadStep, Machine, Record, Store, parse_integer};
+use crate::collections::Collection;
+use crate::entry::op::{Op, Ops};
+use crate::indexes::content::key_type_of;
+use crate::redis::{Db, Invocation, restored_text_bytes};
+use crate::{Load, LoadStep, Machine, Record, Store, parse_integer};
+use raftkv_json::Path;
+use raftkv_search::{Content, Cost, INDEXED_BYTES_MAX, KeyType, Rates};
 
 const KEY_TYPES: [KeyType; 2] = [KeyType::Hash, KeyType::Json];
 
@@ -281,7 +281,7 @@ impl Machine {
 
     /// The most memory that the indexes need for the steps of this `entry`. The entries before it will
     /// add `pending_bytes` to the store.
-    pub(crate) fn index_cost_of(&self, ops: Ops<'_>, entry: &[u8], pending_bytes: usize) -> usize {
+    pub fn index_cost_of(&self, ops: Ops<'_>, entry: &[u8], pending_bytes: usize) -> usize {
         let Some(mut bill) = self.bill() else { return 0 };
         ops.for_each_step(|step| {
             if let Op::Command(command) = &step.op {
@@ -292,7 +292,7 @@ impl Machine {
     }
 
     /// The same for a step of a restore, an import or an undo.
-    pub(crate) fn index_cost_of_load(&self, load: &Load<'_>, pending_bytes: usize) -> usize {
+    pub fn index_cost_of_load(&self, load: &Load<'_>, pending_bytes: usize) -> usize {
         let Some(mut bill) = self.bill() else { return 0 };
         match &load.step {
             LoadStep::Records { records, .. } => bill.add_records(records),

@@ -1,10 +1,10 @@
 //! Applies an entry by installing what it has done on the leader's scratch (`../recordings.rs`).
 
 use super::{Execution, drops_outcomes, outcome_of_transaction};
-use crate::kv::entry::op::Ops;
-use crate::kv::machine::recordings::RecordedEntry;
-use crate::kv::redis::Db;
-use crate::kv::{EntryMoment, Found, Key, Outcome, StepOutcome, Store, Transaction, WatchedBuffer};
+use crate::entry::op::Ops;
+use crate::machine::recordings::RecordedEntry;
+use crate::redis::Db;
+use crate::{EntryMoment, Found, Key, Outcome, StepOutcome, Store, Transaction, WatchedBuffer};
 
 impl Execution {
     /// Returns the outcome, or `None` if the entry has to be executed.

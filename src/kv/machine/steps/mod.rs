@@ -5,21 +5,19 @@ mod modest;
 mod needs;
 mod undo_budget;
 
-use crate::kv::costs::units::OP_WORK;
-use crate::kv::entry::op::{Op, Ops, Step};
-use crate::kv::entry::transaction::STEP_ANSWER_BYTES;
-use crate::kv::redis::signature::Flag;
-use crate::kv::redis::{
-    Bounds, Db, Ended, Invocation, Listing, Reading, Run, Sees, Traces, Writable,
-};
-use crate::kv::request::read::Budget;
-use crate::kv::rules::{COUNTED_TRANSACTIONS, IN_PLACE_EDITS, WHOLE_SCRIPTS};
-use crate::kv::{
+use crate::costs::units::OP_WORK;
+use crate::entry::op::{Op, Ops, Step};
+use crate::entry::transaction::STEP_ANSWER_BYTES;
+use crate::redis::signature::Flag;
+use crate::redis::{Bounds, Db, Ended, Invocation, Listing, Reading, Run, Sees, Traces, Writable};
+use crate::request::read::Budget;
+use crate::rules::{COUNTED_TRANSACTIONS, IN_PLACE_EDITS, WHOLE_SCRIPTS};
+use crate::{
     Cause, CollectionSize, EntryMoment, Found, Outcome, Range, ReadOp, Refusal, STEPS_MAX, Stamp,
     StepOutcome, Steps, Store, Transaction, WriteOp,
 };
-use crate::raft::Index;
-use crate::util::resp::error_reply;
+use raftkv_raft::Index;
+use raftkv_util::resp::error_reply;
 use undo_budget::UndoBudget;
 
 /// What a typed write of many keys has done so far. Like a transaction, it may pause once it has more
@@ -72,7 +70,7 @@ struct PresentStep {
 }
 
 /// What an operation that may take several turns has done so far.
-pub(in crate::kv) struct Execution {
+pub(crate) struct Execution {
     bounds: Bounds,
     /// See [`Stamp::MEASURED_BYTES`].
     is_measured: bool,
@@ -285,7 +283,7 @@ fn adds_elements(ops: &Ops<'_>) -> bool {
 }
 
 /// The time and the random seed of a command.
-pub(crate) fn moment_of(at: EntryMoment, step: u64) -> (u64, u64) {
+pub fn moment_of(at: EntryMoment, step: u64) -> (u64, u64) {
     (at.now_ms, at.index ^ step.rotate_right(16))
 }
 
@@ -564,7 +562,7 @@ impl Store {
     }
 
     #[inline]
-    pub(crate) fn apply_ops(&mut self, ops: &Ops<'_>, at: EntryMoment) -> Outcome {
+    pub fn apply_ops(&mut self, ops: &Ops<'_>, at: EntryMoment) -> Outcome {
         match ops {
             Ops::One(step) if !Execution::may_pause(ops) => self.execute(step, at),
             ops => {
@@ -592,7 +590,7 @@ impl Store {
     }
 
     /// Ends a command, and frees what it has held over the next turns.
-    pub(crate) fn discard_run(&mut self, run: Run) {
+    pub fn discard_run(&mut self, run: Run) {
         run.finish().into_iter().for_each(|collection| self.discard_collection(collection));
     }
 }

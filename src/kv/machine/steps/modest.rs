@@ -5,10 +5,10 @@
 //! undo would be dropped, because their steps need nothing (`needs.rs`). So the result is the same
 //! either way, and what counts as modest is no part of the log's format.
 
-use crate::kv::entry::op::Op;
-use crate::kv::redis::Reading;
-use crate::kv::rules::COUNTED_TRANSACTIONS;
-use crate::kv::{FeatureLevel, ReadOp, Transaction};
+use crate::entry::op::Op;
+use crate::redis::Reading;
+use crate::rules::COUNTED_TRANSACTIONS;
+use crate::{FeatureLevel, ReadOp, Transaction};
 
 /// The longest modest reply is that of `HINCRBYFLOAT`, with 5 KB. So many fit into any allowance.
 const STEPS_MAX: usize = 128;

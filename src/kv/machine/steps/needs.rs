@@ -4,11 +4,11 @@
 //! The bound follows from the steps, and from the keys as the transaction has found them. So it is the
 //! same at every node, wherever that has paused, and it is part of the log's format.
 
-use crate::kv::collections::{ElementLengths, Type};
-use crate::kv::entry::op::Op;
-use crate::kv::redis::signature::Flag;
-use crate::kv::redis::{Invocation, Reading, count_by_score};
-use crate::kv::{Key, ReadOp, Steps, Store};
+use crate::collections::{ElementLengths, Type};
+use crate::entry::op::Op;
+use crate::redis::signature::Flag;
+use crate::redis::{Invocation, Reading, count_by_score};
+use crate::{Key, ReadOp, Steps, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 

@@ -18,12 +18,10 @@
 
 use super::needs::Needs;
 use super::{Place, SliceResult, StepsDone, Stop, moment_of, run};
-use crate::kv::entry::op::{Op, Step};
-use crate::kv::redis::signature::Flag;
-use crate::kv::redis::{
-    Bounds, Db, Edited, Invocation, Reading, Run, Writable, share_of_allowance,
-};
-use crate::kv::{Budget, Found, Key, StepOutcome, Steps, Store};
+use crate::entry::op::{Op, Step};
+use crate::redis::signature::Flag;
+use crate::redis::{Bounds, Db, Edited, Invocation, Reading, Run, Writable, share_of_allowance};
+use crate::{Budget, Found, Key, StepOutcome, Steps, Store};
 use std::collections::BTreeMap;
 
 /// What one edit copies of a tree whose old version is kept: a leaf of the elements and one of an index.

@@ -6,10 +6,10 @@
 //! order of the two entries decides.
 
 use super::{Deliveries, Delivery};
-use crate::kv::redis::Invocation;
-use crate::kv::rules::CLAIMED_DELIVERIES;
-use crate::kv::{EntryMoment, Store};
-use crate::raft::Index;
+use crate::redis::Invocation;
+use crate::rules::CLAIMED_DELIVERIES;
+use crate::{EntryMoment, Store};
+use raftkv_raft::Index;
 use std::collections::BTreeSet;
 
 /// The numbers are part of the formats of digests and snapshots.
@@ -44,7 +44,7 @@ impl Deliveries {
     ///
     /// A pop also lacks a delivery if its key was deleted since, or a protected queue has its hold.
     /// Its reply is due all the same, unless it is so old that it may have been revoked.
-    pub(in crate::kv::queues) fn claim(&mut self, pops: &[Index]) -> BTreeSet<Index> {
+    pub(in crate::queues) fn claim(&mut self, pops: &[Index]) -> BTreeSet<Index> {
         let mut granted = BTreeSet::new();
         for &index in pops {
             for id in self.parts_of(index).collect::<Vec<_>>() {
@@ -59,7 +59,7 @@ impl Deliveries {
     }
 
     /// Ends those of these pops that await their claim. Returns those whose elements have come back.
-    pub(in crate::kv::queues) fn revoke(
+    pub(in crate::queues) fn revoke(
         &mut self,
         pops: &[Index],
         store: &mut Store,
@@ -72,7 +72,7 @@ impl Deliveries {
     }
 
     /// Nodes below level 13 cannot read claims.
-    pub(in crate::kv) fn forget_claims(&mut self) {
+    pub(crate) fn forget_claims(&mut self) {
         self.newest_revoked = 0;
         for id in self.all.keys().copied().collect::<Vec<_>>() {
             let delivery = self.remove(id).expect("it was just listed");

@@ -6,10 +6,10 @@
 use super::super::hold::Place;
 use super::super::{HeldPop, execute};
 use super::Taken;
-use crate::kv::collections::Type;
-use crate::kv::entry::op::{Op, Ops, Step};
-use crate::kv::redis::Db;
-use crate::kv::{EntryMoment, Expiry, Store, TimeCondition};
+use crate::collections::Type;
+use crate::entry::op::{Op, Ops, Step};
+use crate::redis::Db;
+use crate::{EntryMoment, Expiry, Store, TimeCondition};
 
 /// What one entry returns to one key. It is given the deliveries in the order of their pops.
 pub(super) struct Refill<'a> {

@@ -4,12 +4,10 @@
 //! pending for [`RETURNED_CONSUMER`], whose entries `XREADGROUP` delivers before new ones. So a stream
 //! has no new kind of element, and dumps and older nodes can read it.
 
-use crate::kv::collections::{
-    Collection, Consumer, EntryId, Group, Pending, RETURNED_CONSUMER, Type,
-};
-use crate::kv::redis::{Db, Invocation, put_db, read_db};
-use crate::kv::{Data, EntryMoment, Stay, Store, Stored};
-use crate::util::codec::{Malformed, Reader, put_blob, put_list, put_option, put_u64, read_list};
+use crate::collections::{Collection, Consumer, EntryId, Group, Pending, RETURNED_CONSUMER, Type};
+use crate::redis::{Db, Invocation, put_db, read_db};
+use crate::{Data, EntryMoment, Stay, Store, Stored};
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_list, put_option, put_u64, read_list};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct HeldEntries {

@@ -7,12 +7,12 @@
 
 use super::super::hold::WORD_BYTES;
 use super::{Deliveries, Delivery, Taken, WAS_MOVED, key_hash};
-use crate::kv::collections::Type;
-use crate::kv::entry::op::{Op, Ops, Report, Step};
-use crate::kv::lifetime::timed::ResolvedExpiry;
-use crate::kv::redis::{Db, Invocation};
-use crate::kv::rules::MOVED_DELIVERIES;
-use crate::kv::{Stay, Store, parse_integer};
+use crate::collections::Type;
+use crate::entry::op::{Op, Ops, Report, Step};
+use crate::lifetime::timed::ResolvedExpiry;
+use crate::redis::{Db, Invocation};
+use crate::rules::MOVED_DELIVERIES;
+use crate::{Stay, Store, parse_integer};
 use std::collections::BTreeSet;
 
 /// A moved element is looked for among so many at each end of its list. Part of the log's format.
@@ -21,7 +21,7 @@ const SEARCHED_ELEMENTS: usize = 64;
 impl Deliveries {
     /// This write is about to be executed. If it deletes a list that still has a moved element, that
     /// element no longer has to be there in order to return.
-    pub(in crate::kv) fn begin_write(&mut self, ops: &Ops<'_>, store: &Store) {
+    pub(crate) fn begin_write(&mut self, ops: &Ops<'_>, store: &Store) {
         let Ops::One(Step { db, op, .. }) = ops else { return };
         if !matches!(op, Op::Remove { expected: None, .. } | Op::RemoveMany(_))
             || op.returned_key().is_some()
@@ -45,7 +45,7 @@ impl Deliveries {
     }
 
     /// This write has been executed.
-    pub(in crate::kv::queues) fn note_write(&mut self, ops: &Ops<'_>, now_ms: u64) {
+    pub(in crate::queues) fn note_write(&mut self, ops: &Ops<'_>, now_ms: u64) {
         ops.for_each_step(|step| {
             if let Op::Command(command) = step.op
                 && command.row.signature.name == "xgroup|delconsumer"

@@ -16,11 +16,11 @@ mod later_writes;
 mod saved;
 
 use super::{HeldPop, Holder, QueuesChange};
-use crate::kv::redis::{Db, Invocation};
-use crate::kv::{EntryMoment, Store};
-use crate::raft::{Index, NodeId};
+use crate::redis::{Db, Invocation};
+use crate::{EntryMoment, Store};
 use claims::Claim;
 use entries::HeldEntries;
+use raftkv_raft::{Index, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
@@ -96,7 +96,7 @@ pub(super) fn key_hash(db: Db, key: &[u8]) -> u64 {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Deliveries {
+pub struct Deliveries {
     all: BTreeMap<DeliveryId, Box<Delivery>>,
     /// The same, by [`key_hash`].
     by_key: BTreeSet<(u64, DeliveryId)>,
@@ -122,7 +122,7 @@ impl Deliveries {
 
     /// The keys that a return may change.
     #[cfg(feature = "server")]
-    pub(in crate::kv) fn keys(&self) -> impl Iterator<Item = (Db, &[u8])> {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = (Db, &[u8])> {
         self.all.values().flat_map(|delivery| {
             let (db, key) = delivery.key();
             let moved_to = match &delivery.taken {
@@ -150,7 +150,7 @@ impl Deliveries {
 
     /// The keys of the open deliveries that are claimed.
     #[cfg(feature = "simulation")]
-    pub(in crate::kv) fn claimed_keys(&self) -> impl Iterator<Item = &[u8]> {
+    pub(crate) fn claimed_keys(&self) -> impl Iterator<Item = &[u8]> {
         self.all.values().filter(|it| it.is_open() && it.claim == Claim::Made).map(|it| it.key().1)
     }
 
@@ -195,7 +195,7 @@ impl Deliveries {
     }
 
     /// A waiter's pop is about to be executed. It takes from the first of its keys that exists.
-    pub(in crate::kv) fn begin_pop(&mut self, db: Db, pop: &Invocation<'_>, store: &Store) {
+    pub(crate) fn begin_pop(&mut self, db: Db, pop: &Invocation<'_>, store: &Store) {
         let stay = pop.keys().into_iter().find_map(|key| store.database(db)?.stay_of(key));
         self.popped_expires_at = stay.map_or(0, |stay| stay.expires_at());
     }

@@ -7,11 +7,11 @@
 use super::super::hold::Place;
 use super::super::{HeldPop, Holder};
 use super::{Claim, Deliveries, Delivery, DeliveryId, HeldEntries, Taken};
-use crate::raft::Index;
-use crate::util::codec::{Malformed, Reader, put_bool, put_option, put_u8, put_u64};
+use raftkv_raft::Index;
+use raftkv_util::codec::{Malformed, Reader, put_bool, put_option, put_u8, put_u64};
 
 impl HeldPop {
-    pub(in crate::kv::queues) fn is_saved_delivery(&self) -> bool {
+    pub(in crate::queues) fn is_saved_delivery(&self) -> bool {
         self.moved_to.as_ref() == Some(&self.key)
     }
 }
@@ -31,11 +31,11 @@ fn as_hold(holder: Holder, index: Index, element: Vec<u8>) -> HeldPop {
 }
 
 impl Deliveries {
-    pub(in crate::kv::queues) fn saved_count(&self) -> usize {
+    pub(in crate::queues) fn saved_count(&self) -> usize {
         self.all.len() + usize::from(self.newest_revoked > 0)
     }
 
-    pub(in crate::kv::queues) fn saved(&self) -> impl Iterator<Item = HeldPop> {
+    pub(in crate::queues) fn saved(&self) -> impl Iterator<Item = HeldPop> {
         let revoked = (self.newest_revoked > 0)
             .then(|| as_hold(Holder::default(), self.newest_revoked, Vec::new()));
         let deliveries = self.all.iter().map(|(id, delivery)| {
@@ -55,7 +55,7 @@ impl Deliveries {
         deliveries.chain(revoked)
     }
 
-    pub(in crate::kv::queues) fn load(&mut self, saved: &HeldPop) -> Result<(), Malformed> {
+    pub(in crate::queues) fn load(&mut self, saved: &HeldPop) -> Result<(), Malformed> {
         let mut reader = Reader::new(&saved.words[0]);
         if reader.is_empty() {
             self.newest_revoked = saved.index;

@@ -3,9 +3,9 @@
 use super::prelude::*;
 use super::score_ranges::put_range;
 use super::sets::put_members;
-use crate::kv::collections::{Finder, Scored, scored};
-use crate::kv::redis::WRONG_TYPE;
-use crate::kv::rules::{MERGED_SUBTRAHENDS, STREAMED_ALGEBRA};
+use crate::collections::{Finder, Scored, scored};
+use crate::redis::WRONG_TYPE;
+use crate::rules::{MERGED_SUBTRAHENDS, STREAMED_ALGEBRA};
 
 #[rustfmt::skip]
 pub const SET_ROWS: &[Row] = &[

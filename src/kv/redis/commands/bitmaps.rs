@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use super::strings::{begin_write, end_write, string, string_or_empty};
-use crate::kv::{KeyAccess, Stay, Value, parse_integer};
+use crate::{KeyAccess, Stay, Value, parse_integer};
 use std::rc::Rc;
 
 #[rustfmt::skip]

@@ -3,9 +3,9 @@
 use super::groups::{check_names, see_consumer};
 use super::prelude::*;
 use super::stream_ids::*;
-use crate::kv::collections::{Consumer, EntryId, Group, Pending, PendingList};
-use crate::kv::parse_integer;
-use crate::kv::rules::BOUNDED_DELIVERY_COUNT;
+use crate::collections::{Consumer, EntryId, Group, Pending, PendingList};
+use crate::parse_integer;
+use crate::rules::BOUNDED_DELIVERY_COUNT;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[

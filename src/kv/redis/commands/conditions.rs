@@ -3,10 +3,10 @@
 use super::hash_expiry::TimeForm;
 use super::prelude::*;
 use super::strings::string;
-use crate::kv::redis::context::Change;
-use crate::kv::redis::set_options::{Comparison, Lifetime, SetOptions};
-use crate::kv::store::EventClass;
-use crate::kv::{KeyAccess, Stay};
+use crate::redis::context::Change;
+use crate::redis::set_options::{Comparison, Lifetime, SetOptions};
+use crate::store::EventClass;
+use crate::{KeyAccess, Stay};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Clients reach `set` and `digest` through the rows of those names in `protocol/redis/commands/`, and

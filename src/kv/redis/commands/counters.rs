@@ -4,9 +4,9 @@ use super::conditions::{delete, expiry_time};
 use super::hash_expiry::TimeForm;
 use super::prelude::*;
 use super::strings::{FLOAT_WORK, set, string};
-use crate::kv::redis::context::Change;
-use crate::kv::store::EventClass;
-use crate::kv::{Stay, parse_integer};
+use crate::redis::context::Change;
+use crate::store::EventClass;
+use crate::{Stay, parse_integer};
 use rustc_apfloat::Float;
 use rustc_apfloat::ieee::X87DoubleExtended as LongDouble;
 

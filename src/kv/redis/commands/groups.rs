@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use super::stream_ids::{any_id, strict_id};
-use crate::kv::collections::{Consumer, EntryId, Group, PendingList};
+use crate::collections::{Consumer, EntryId, Group, PendingList};
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[

@@ -2,10 +2,10 @@
 //! it.
 
 use super::prelude::*;
-use crate::kv::parse_integer;
-use crate::kv::redis::context::Change;
-use crate::kv::rules::{BOUNDED_FIELD_COUNT, REPLY_BEFORE_REMOVAL};
-use crate::kv::store::EventClass;
+use crate::parse_integer;
+use crate::redis::context::Change;
+use crate::rules::{BOUNDED_FIELD_COUNT, REPLY_BEFORE_REMOVAL};
+use crate::store::EventClass;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[

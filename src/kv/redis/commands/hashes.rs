@@ -2,8 +2,8 @@
 
 use super::prelude::*;
 use super::{keys, random, scan};
-use crate::kv::parse_integer;
-use crate::util::resp::Digits;
+use crate::parse_integer;
+use raftkv_util::resp::Digits;
 use rustc_apfloat::Float;
 
 #[rustfmt::skip]

@@ -1,12 +1,12 @@
 //! Commands on keys of any type. A collection moves or is copied as a whole, at no cost for its size.
 
 use super::prelude::*;
-use crate::kv::collections::SMALL_FIELDS_MAX;
-use crate::kv::redis::Db;
-use crate::kv::redis::context::Change;
-use crate::kv::redis::results::copy_bytes;
-use crate::kv::store::EventClass;
-use crate::kv::{Stay, parse_integer};
+use crate::collections::SMALL_FIELDS_MAX;
+use crate::redis::Db;
+use crate::redis::context::Change;
+use crate::redis::results::copy_bytes;
+use crate::store::EventClass;
+use crate::{Stay, parse_integer};
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[

@@ -35,41 +35,38 @@ mod substrings;
 mod swap;
 
 #[cfg(feature = "server")]
-pub(in crate::kv) use dump::file as rdb;
-pub(in crate::kv) use dump::restored_text_bytes;
-pub(in crate::kv) use geo::Position;
-pub(crate) use hash_expiry::TimeForm;
-pub(in crate::kv) use score_ranges::count_by_score;
+pub(crate) use dump::file as rdb;
+pub(crate) use dump::restored_text_bytes;
+pub use hash_expiry::TimeForm;
+pub(crate) use score_ranges::count_by_score;
 
 use super::args::Args;
 use super::context::{Context, Done};
 use super::plain::{FEW_WORDS, decode_words};
 use super::row::Body;
 use super::{NameIndex, Row};
-use crate::raft::Bytes;
+use raftkv_raft::Bytes;
 use std::rc::Rc;
 
 /// What rows and commands are written with.
 mod prelude {
-    pub(super) use crate::kv::collections::{Collection, Layout, Type};
-    pub(super) use crate::kv::redis::args::*;
-    pub(super) use crate::kv::redis::context::{Built, Context, Done, Edit, Replied};
-    pub(super) use crate::kv::redis::for_each::{Effect, ForEach, Reply};
-    pub(super) use crate::kv::redis::key_specs::{Access::*, *};
-    pub(super) use crate::kv::redis::numbers::*;
-    pub(super) use crate::kv::redis::plain::{Keys, PlainDone, Stop};
-    pub(super) use crate::kv::redis::plain_context::PlainContext;
-    pub(super) use crate::kv::redis::row::{
-        Body, Growth, NewExpiry, Row, Undo, command, plain, run,
-    };
-    pub(super) use crate::kv::redis::signature::{at_least, exactly};
-    pub(super) use crate::kv::redis::{Invocation, extent, waiting};
-    pub(super) use crate::kv::store::{Data, ShortEdit, Stored};
-    pub(super) use crate::kv::{COLLECTIONS_LEVEL as LEVEL_7, LEVEL_8, LEVEL_11, LEVEL_12};
+    pub(super) use crate::collections::{Collection, Layout, Type};
+    pub(super) use crate::redis::args::*;
+    pub(super) use crate::redis::context::{Built, Context, Done, Edit, Replied};
+    pub(super) use crate::redis::for_each::{Effect, ForEach, Reply};
+    pub(super) use crate::redis::key_specs::{Access::*, *};
+    pub(super) use crate::redis::numbers::*;
+    pub(super) use crate::redis::plain::{Keys, PlainDone, Stop};
+    pub(super) use crate::redis::plain_context::PlainContext;
+    pub(super) use crate::redis::row::{Body, Growth, NewExpiry, Row, Undo, command, plain, run};
+    pub(super) use crate::redis::signature::{at_least, exactly};
+    pub(super) use crate::redis::{Invocation, extent, waiting};
+    pub(super) use crate::store::{Data, ShortEdit, Stored};
+    pub(super) use crate::{COLLECTIONS_LEVEL as LEVEL_7, LEVEL_8, LEVEL_11, LEVEL_12};
 }
 
 /// The rows of each file, after Redis's name for their group in `COMMAND DOCS`.
-pub(crate) const FAMILIES: &[(&str, &[Row])] = &[
+pub const FAMILIES: &[(&str, &[Row])] = &[
     ("string", strings::ROWS),
     ("string", conditions::ROWS),
     ("string", counters::ROWS),
@@ -116,7 +113,7 @@ static INDEX: NameIndex<Row> = {
 pub(super) use algebra::ENTRY_SEARCHED_SETS_MAX;
 #[cfg(test)]
 pub(super) use dump::{crc64, restored_bytes};
-pub(crate) use dump::{dump_libraries, dumped_libraries};
+pub use dump::{dump_libraries, dumped_libraries};
 pub(super) use json::may_match_several;
 
 /// The row of a name in the log.
@@ -126,7 +123,7 @@ pub(super) fn find(name: &[u8]) -> Option<&'static Row> {
 }
 
 /// For a name in the source. In a constant, an unknown one does not compile.
-pub(crate) const fn row_named(name: &str) -> &'static Row {
+pub const fn row_named(name: &str) -> &'static Row {
     INDEX.find(name.as_bytes()).expect("the state machine has no such command")
 }
 

@@ -2,7 +2,7 @@
 
 use super::lists::push_to;
 use super::prelude::*;
-use crate::kv::redis::waiting::Source;
+use crate::redis::waiting::Source;
 
 #[rustfmt::skip]
 pub const LIST_ROWS: &[Row] = &[

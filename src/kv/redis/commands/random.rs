@@ -2,8 +2,8 @@
 
 use super::prelude::*;
 use super::sets::put_members;
-use crate::kv::redis::COMMAND_WORK_MAX;
-use crate::kv::redis::context::ELEMENT_WORK;
+use crate::redis::COMMAND_WORK_MAX;
+use crate::redis::context::ELEMENT_WORK;
 use std::collections::BTreeMap;
 
 /// Returns the length of what it has written, in bytes.

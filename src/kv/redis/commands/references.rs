@@ -2,7 +2,7 @@
 
 use super::prelude::*;
 use super::stream_ids::strict_ids;
-use crate::kv::collections::{EntryId, PendingList};
+use crate::collections::{EntryId, PendingList};
 use std::collections::BTreeSet;
 use std::ops::Range;
 

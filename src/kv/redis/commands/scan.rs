@@ -2,9 +2,9 @@
 //! node.
 
 use super::prelude::*;
-use crate::kv::collections::{SMALL_FIELDS_MAX, scored};
-use crate::kv::rules::MEASURED_PATTERNS;
-use crate::kv::{RANGE_WORK_MAX, glob};
+use crate::collections::{SMALL_FIELDS_MAX, scored};
+use crate::rules::MEASURED_PATTERNS;
+use crate::{RANGE_WORK_MAX, glob};
 
 /// How many members a page has by default, as in Redis.
 const COUNT: usize = 10;

@@ -1,9 +1,9 @@
 //! Commands on a range of a sorted set, by rank, by score or by member.
 
 use super::prelude::*;
-use crate::kv::collections::scored;
-use crate::kv::redis::Invocation;
-use crate::kv::rules::SWEPT_RANGES;
+use crate::collections::scored;
+use crate::redis::Invocation;
+use crate::rules::SWEPT_RANGES;
 use std::ops::Range;
 
 #[rustfmt::skip]
@@ -162,7 +162,7 @@ fn count(cx: &PlainContext, keys: &mut Keys<'_>, mut args: Args<'_>, by: By) -> 
 }
 
 /// The most members of this sorted set in the reply. `None` unless the command reads a range of scores.
-pub(in crate::kv) fn count_by_score(command: &Invocation<'_>, set: &Collection) -> Option<usize> {
+pub(crate) fn count_by_score(command: &Invocation<'_>, set: &Collection) -> Option<usize> {
     let has_scores = match command.row.signature.name {
         "zrange" => command.arguments().skip(3).any(|it| it.eq_ignore_ascii_case(b"byscore")),
         name => matches!(name, "zrangebyscore" | "zrevrangebyscore"),

@@ -2,8 +2,8 @@
 
 use super::prelude::*;
 use super::{hashes, keys, random, scan};
-use crate::kv::parse_integer;
-use crate::util::resp::Digits;
+use crate::parse_integer;
+use raftkv_util::resp::Digits;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[

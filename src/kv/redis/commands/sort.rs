@@ -2,9 +2,9 @@
 
 use super::prelude::*;
 use super::sets::small_integers;
-use crate::kv::collections::{ordered, scored};
-use crate::kv::redis::WRONG_TYPE;
-use crate::util::resp::Digits;
+use crate::collections::{ordered, scored};
+use crate::redis::WRONG_TYPE;
+use raftkv_util::resp::Digits;
 use std::ops::Range;
 
 #[rustfmt::skip]

@@ -1,7 +1,7 @@
 //! The ids of the entries of streams, in arguments and in replies.
 
 use super::prelude::*;
-use crate::kv::collections::EntryId;
+use crate::collections::EntryId;
 
 const INVALID_ID: &str = "ERR Invalid stream ID specified as stream command argument";
 /// As in Redis.

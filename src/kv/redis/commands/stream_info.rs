@@ -4,8 +4,8 @@ use super::groups::{first_entry, lag, no_such_group, wrong_subcommand};
 use super::prelude::*;
 use super::stream_ids::{count_or_all, put_entries, put_entry, put_id};
 use super::streams::node_starts;
-use crate::kv::collections::{EntryId, Group, PendingList};
-use crate::kv::rules::NACKED_COUNT;
+use crate::collections::{EntryId, Group, PendingList};
+use crate::rules::NACKED_COUNT;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[

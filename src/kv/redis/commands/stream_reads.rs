@@ -4,12 +4,10 @@ use super::claims::add_delivery;
 use super::groups::{check_names, entries_up_to, first_entry, has_deletions_from, see_consumer};
 use super::prelude::*;
 use super::stream_ids::*;
-use crate::kv::collections::{
-    Consumer, EntryId, Group, Pair, Pending, PendingList, RETURNED_CONSUMER,
-};
-use crate::kv::parse_integer;
-use crate::kv::redis::waiting::Source;
-use crate::kv::rules::DELIVERIES;
+use crate::collections::{Consumer, EntryId, Group, Pair, Pending, PendingList, RETURNED_CONSUMER};
+use crate::parse_integer;
+use crate::redis::waiting::Source;
+use crate::rules::DELIVERIES;
 use std::collections::BTreeSet;
 
 #[rustfmt::skip]
@@ -150,7 +148,7 @@ fn start_after(stream: &Collection, id: &[u8]) -> Result<EntryId, String> {
     }
 }
 
-/// `tells_ids`: see [`crate::kv::redis::waiting::XREAD_OR_IDS`].
+/// `tells_ids`: see [`crate::redis::waiting::XREAD_OR_IDS`].
 pub async fn xread(cx: &Context, mut args: Args<'_>, tells_ids: bool) -> Done {
     args.name = "xread";
     let Options { count, keys, ids, .. } = options(cx, &mut args, false)?;

@@ -4,9 +4,9 @@ use super::keys;
 use super::prelude::*;
 use super::references::{Groups, Policy};
 use super::stream_ids::{put_id, split_id, strict_id, strict_ids};
-use crate::kv::collections::{EntryId, Top};
-use crate::kv::rules::TRIMS_BY_NODE_BYTES;
-use crate::util::resp::{put_array, put_bulk};
+use crate::collections::{EntryId, Top};
+use crate::rules::TRIMS_BY_NODE_BYTES;
+use raftkv_util::resp::{put_array, put_bulk};
 use std::ops::Range;
 
 #[rustfmt::skip]

@@ -1,10 +1,10 @@
 //! Commands on strings for which the log has no typed operation.
 
 use super::prelude::*;
-use crate::kv::redis::WRONG_TYPE;
-use crate::kv::rules::{MGET_WITHOUT_COPIES, PARTIAL_STRING_WRITES};
-use crate::kv::strings::rope::{BLOCK_BYTES, VERSION_BYTES};
-use crate::kv::{Stay, Value, parse_integer};
+use crate::redis::WRONG_TYPE;
+use crate::rules::{MGET_WITHOUT_COPIES, PARTIAL_STRING_WRITES};
+use crate::strings::rope::{BLOCK_BYTES, VERSION_BYTES};
+use crate::{Stay, Value, parse_integer};
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[

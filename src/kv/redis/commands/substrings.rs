@@ -3,8 +3,8 @@
 
 use super::prelude::*;
 use super::strings::string_or_empty;
-use crate::kv::LEVEL_9;
-use crate::kv::redis::parts;
+use crate::LEVEL_9;
+use crate::redis::parts;
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[

@@ -3,12 +3,12 @@
 
 use super::keys::check_lease;
 use super::prelude::*;
-use crate::kv::redis::Db;
-use crate::kv::redis::context::Change;
-use crate::kv::redis::signature::Nesting;
-use crate::kv::rules::EXCHANGED_TABLES;
-use crate::kv::store::EventClass;
-use crate::kv::{Key, parse_integer};
+use crate::redis::Db;
+use crate::redis::context::Change;
+use crate::redis::signature::Nesting;
+use crate::rules::EXCHANGED_TABLES;
+use crate::store::EventClass;
+use crate::{Key, parse_integer};
 
 #[rustfmt::skip]
 pub const ROWS: &[Row] = &[

@@ -2,7 +2,7 @@
 //! collection of some hundred slices shows the same as one of a million elements.
 
 use super::*;
-use crate::kv::redis::{Bounds, ReadOnly, Run};
+use crate::redis::{Bounds, ReadOnly, Run};
 
 const MEMBERS: usize = 10_000;
 const SLICE_WORK: u64 = 25_000;
@@ -47,8 +47,7 @@ fn large() -> Machine {
 
 /// How many calls it takes to free the garbage.
 fn calls_to_free(machine: &mut Machine) -> usize {
-    let has_garbage =
-        |store: &crate::kv::Store| store.databases().any(|it| it.1.garbage_items() > 0);
+    let has_garbage = |store: &crate::Store| store.databases().any(|it| it.1.garbage_items() > 0);
     let mut calls = 0;
     while has_garbage(machine.store()) {
         machine.free_some(FreeBudget::of(FREED_PER_CALL, usize::MAX));
@@ -183,8 +182,8 @@ fn a_snapshot_has_bounded_pieces_and_frees_slowly_what_only_it_has_kept() {
 
 #[test]
 fn a_script_whose_only_step_exceeds_its_bounds_is_refused_from_level_9_on() {
-    use crate::kv::machine::steps::Execution;
-    use crate::kv::{EntryMoment, LEVEL_8, LEVEL_9, Refusal, Store};
+    use crate::machine::steps::Execution;
+    use crate::{EntryMoment, LEVEL_8, LEVEL_9, Refusal, Store};
     let (watched, mut steps) = (WatchedBuffer::default(), StepBuffer::default());
     with_words("setbit k 8000 1", |it| {
         let scripted = Invocation { moment: Some((1, 1)), is_slow: false, ..it };

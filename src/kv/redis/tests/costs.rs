@@ -1,8 +1,8 @@
 //! Commands that have a faster way for large values give the results of the slower one.
 
 use super::with_words;
-use crate::kv::redis::{Bounds, Run, Writable};
-use crate::kv::{LEVEL_8, LEVEL_9, Store};
+use crate::redis::{Bounds, Run, Writable};
+use crate::{LEVEL_8, LEVEL_9, Store};
 
 /// Returns the reply and the work.
 fn execute(store: &mut Store, line: &str) -> (Vec<u8>, u64) {

@@ -1,8 +1,8 @@
 //! Large JSON documents, and the levels of filters.
 
 use super::with_words;
-use crate::kv::redis::{Bounds, Run, Writable};
-use crate::kv::{LEVEL_12, LEVEL_13, Store};
+use crate::redis::{Bounds, Run, Writable};
+use crate::{LEVEL_12, LEVEL_13, Store};
 
 const SLICE_WORK: u64 = 100_000;
 

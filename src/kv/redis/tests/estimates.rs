@@ -1,8 +1,8 @@
 //! What a pipeline expects of a reply before the command has run.
 
 use super::with_words;
-use crate::kv::redis::{Bounds, Run, Writable};
-use crate::kv::{Limits, Stay, Store};
+use crate::redis::{Bounds, Run, Writable};
+use crate::{Limits, Stay, Store};
 
 #[test]
 fn only_long_reads_of_a_large_key_count_as_long() {

@@ -1,9 +1,9 @@
 //! A transaction of etcd's API that meets a collection.
 
 use super::with_op;
-use crate::kv::{Command, EtcdTxn, LEVEL_12, LEVEL_13, Machine};
-use crate::raft::{Entry, Membership, Payload};
-use crate::util::protobuf::{put_bytes, put_nested};
+use crate::{Command, EtcdTxn, LEVEL_12, LEVEL_13, Machine};
+use raftkv_raft::{Entry, Membership, Payload};
+use raftkv_util::protobuf::{put_bytes, put_nested};
 
 fn apply(machine: &mut Machine, payload: Payload) {
     let index = machine.applied() + 1;

@@ -1,9 +1,9 @@
 //! The log may have any words, and a restore may bring any elements.
 
 use super::*;
-use crate::kv::collections::{Collection, Layout};
-use crate::kv::store::{Data, Stored};
-use crate::kv::{EntryMoment, Stay, Store};
+use crate::collections::{Collection, Layout};
+use crate::store::{Data, Stored};
+use crate::{EntryMoment, Stay, Store};
 
 const ODD_WORDS: &str = "0 -1 - + * $ > ( [ (1 nan inf -inf 1e400 9223372036854775807 \
     -9223372036854775808 18446744073709551615 18446744073709551615-18446744073709551615 0-0 5-* \

@@ -2,9 +2,9 @@
 
 use super::pinned::machine_at;
 use super::*;
-use crate::kv::machine::steps::Execution;
-use crate::kv::redis::{Bounds, Run, Writable};
-use crate::kv::{EntryMoment, LEVEL_9, LEVEL_10, Refusal, Stamp, Store};
+use crate::machine::steps::Execution;
+use crate::redis::{Bounds, Run, Writable};
+use crate::{EntryMoment, LEVEL_9, LEVEL_10, Refusal, Stamp, Store};
 
 const MIB: usize = 1 << 20;
 
@@ -364,7 +364,7 @@ fn where_an_undo_is_dropped_depends_neither_on_pauses_nor_on_packing() {
             // A node that has loaded a snapshot has packed what fits.
             let key = KEYS[rng.usize(..KEYS.len())].as_bytes();
             if let Some(slot) = stores[1].collection(key) {
-                let mut loaded = crate::kv::collections::Collection::new(slot.collection.layout());
+                let mut loaded = crate::collections::Collection::new(slot.collection.layout());
                 slot.collection
                     .iter(0..usize::MAX)
                     .for_each(|(key, value)| loaded.push(&key, &value));

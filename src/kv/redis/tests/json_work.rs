@@ -1,7 +1,7 @@
 //! What JSON writes with many paths do, and what they may cost.
 
 use super::payloads::ask;
-use crate::kv::{FeatureLevel, LEVEL_12, LEVEL_13, Store};
+use crate::{FeatureLevel, LEVEL_12, LEVEL_13, Store};
 
 const TOO_MUCH_WORK: &str = "-ERR the paths are too much work";
 

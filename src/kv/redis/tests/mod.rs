@@ -17,11 +17,11 @@ mod recordings;
 mod snapshots;
 
 use super::{Db, Invocation, RedisOp, Writing, row_named};
-use crate::kv::{
+use crate::{
     Command, Expiry, FreeBudget, Loader, Machine, Outcome, Progress, StepBuffer, TimeCondition,
     TimedOp, Transaction, TransactionStep, WatchedBuffer, WriteOp,
 };
-use crate::raft::{Entry, Index, Payload};
+use raftkv_raft::{Entry, Index, Payload};
 
 /// The time that passes from one entry to the next.
 const ENTRY_MS: u64 = 10;
@@ -171,7 +171,7 @@ fn apply_pausing(
     command: &[u8],
     mut between: impl FnMut(&mut Machine),
 ) -> Outcome {
-    let (index, mut bytes): (Index, crate::raft::Bytes) = (machine.applied() + 1, command.into());
+    let (index, mut bytes): (Index, raftkv_raft::Bytes) = (machine.applied() + 1, command.into());
     Command::stamp(&mut bytes, index * ENTRY_MS);
     let entry = Entry { term: 1, index, payload: Payload::Command(bytes) };
     loop {
@@ -224,7 +224,7 @@ fn contents(machine: &Machine) -> String {
 #[test]
 fn the_differential_test_sends_every_command() {
     let path =
-        concat!(env!("CARGO_MANIFEST_DIR"), "/tests/interop/redis/differential/commands.txt");
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/interop/redis/differential/commands.txt");
     let templates = std::fs::read_to_string(path).expect("the file exists").to_ascii_lowercase();
     let lines = templates.lines().filter(|line| !line.starts_with(['#', '=']));
     let sent: Vec<Vec<&str>> =

@@ -1,8 +1,8 @@
 //! Nodes pause an entry at different places, and must still agree.
 
 use super::*;
-use crate::kv::Refusal;
-use crate::kv::redis::{Bounds, ReadOnly, Run};
+use crate::Refusal;
+use crate::redis::{Bounds, ReadOnly, Run};
 
 fn events(machine: &mut Machine) -> String {
     format!("{:?}", machine.take_events(true).unwrap_or_default())

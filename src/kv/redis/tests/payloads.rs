@@ -1,8 +1,8 @@
 //! `DUMP` and `RESTORE`.
 
 use super::*;
-use crate::kv::redis::commands::{crc64, restored_bytes};
-use crate::kv::{EntryMoment, Store};
+use crate::redis::commands::{crc64, restored_bytes};
+use crate::{EntryMoment, Store};
 
 const LIST: &str = "a 12 -100 3000 -70000 5000000000 abababababababababababababababababababab";
 const STREAM: &str = "1-1 a 1 9-0 b 3 c 4";
@@ -111,9 +111,9 @@ fn restore_cbor(store: &mut Store, cbor: &[u8]) -> String {
 #[test]
 fn documents_of_redis_8_8_are_restored_from_level_13_on() {
     let store = &mut Store::default();
-    store.set_agreed_level(crate::kv::LEVEL_12);
+    store.set_agreed_level(crate::LEVEL_12);
     assert_eq!(restore_cbor(store, &[1]), "-ERR Bad data format\r\n");
-    store.set_agreed_level(crate::kv::LEVEL_13);
+    store.set_agreed_level(crate::LEVEL_13);
     for (cbor, text) in [
         // Redis 8.8.0 has written the first.
         (
@@ -148,7 +148,7 @@ fn documents_of_redis_8_8_are_restored_from_level_13_on() {
 fn an_empty_collection_is_skipped_in_a_file_and_refused_as_a_payload() {
     let rewritten = |keys: &[u8]| {
         let file = [b"REDIS0009", keys, b"\0\x01a\x01b\xff", &[0; 8]].concat();
-        crate::kv::rewrite_rdb(&file, 1).expect("it is sound")
+        crate::rewrite_rdb(&file, 1).expect("it is sound")
     };
     for kind in [1, 2, 3, 4, 5, 14, 18] {
         // The expiry time must not pass to the next key.
@@ -232,7 +232,7 @@ fn a_short_payload_cannot_build_a_huge_value() {
     assert_eq!(ask(store, "llen k"), ":2");
     assert!(
         restored_bytes(&list(2))
-            >= store.stored(b"k").expect("it is there").data.bytes(crate::kv::LEVEL_9)
+            >= store.stored(b"k").expect("it is there").data.bytes(crate::LEVEL_9)
     );
     assert!((792_001..810_000).contains(&restored_bytes(&sealed(&[&[0], &string[..]].concat()))));
 }
@@ -277,7 +277,7 @@ fn entries_that_were_given_back_are_restored_from_level_8_on() {
     );
     let store = &mut Store::default();
     assert_eq!(restore(store, &payload), "-ERR Bad data format\r\n");
-    store.set_agreed_level(crate::kv::LEVEL_8);
+    store.set_agreed_level(crate::LEVEL_8);
     assert_eq!(restore(store, &payload), "+OK\r\n");
     let dumped = dump(store, b"k");
     assert_eq!(restore(store, &dumped), "+OK\r\n");

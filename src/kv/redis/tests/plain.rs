@@ -2,9 +2,9 @@
 //! with and without an undo.
 
 use super::*;
-use crate::kv::redis::row::Body;
-use crate::kv::redis::{Bounds, Run, Writable};
-use crate::kv::{LEVEL_13, Store};
+use crate::redis::row::Body;
+use crate::redis::{Bounds, Run, Writable};
+use crate::{LEVEL_13, Store};
 
 const SHORT_FORMS: &str = "\
     lpush L M; rpush L M M M; lpop L; rpop L; sadd S M; sadd S N M M; spop S; hset H M N; \
@@ -55,7 +55,7 @@ fn a_short_command_does_and_counts_the_same_in_both_forms() {
             let [found, expected] = [0, 1].map(|side| {
                 let store = &mut stores[side];
                 if line.1.starts_with(char::is_uppercase) {
-                    let at = crate::kv::EntryMoment { index: at, now_ms: at * ENTRY_MS };
+                    let at = crate::EntryMoment { index: at, now_ms: at * ENTRY_MS };
                     return format!("{:?}", with_op(&line, |op| store.apply(op, at)));
                 }
                 can_undo.then(|| store.begin());
@@ -82,7 +82,7 @@ fn a_modest_transaction_needs_no_undo() {
         let mut rng = fastrand::Rng::with_seed(seed);
         let mut machines = [filled(seed, 60), filled(seed, 60)];
         for machine in &mut machines {
-            let membership = crate::raft::Membership { level: LEVEL_13, ..Default::default() };
+            let membership = raftkv_raft::Membership { level: LEVEL_13, ..Default::default() };
             machine.set_membership(60, membership.into());
             machine.limit_entry_work(1);
         }
@@ -104,7 +104,7 @@ fn a_modest_transaction_needs_no_undo() {
                 outcomes.pop();
                 // An undo keeps an unnamed event from merging with the next one of its key.
                 let mut events = machine.take_events(true).unwrap_or_default();
-                events.retain(|event| event.class != crate::kv::store::EventClass::Unnamed);
+                events.retain(|event| event.class != crate::store::EventClass::Unnamed);
                 (outcomes, machine.digest(), format!("{events:?}"))
             });
             assert_eq!(found, expected, "entry {index} of seed {seed}");

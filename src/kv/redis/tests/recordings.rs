@@ -1,14 +1,14 @@
 //! A leader that installs a recording is like a follower that executes the entry.
 
 use super::{ANSWER_BYTES, ENTRY_MS, KEYS, Line, any_line, encode, snapshot, with_op, with_words};
-use crate::kv::entry::op::{Op, Ops};
-use crate::kv::machine::recordings::Recordings;
-use crate::kv::redis::{Bounds, Invocation, RedisOp, Writing};
-use crate::kv::{
+use crate::entry::op::{Op, Ops};
+use crate::machine::recordings::Recordings;
+use crate::redis::{Bounds, Invocation, RedisOp, Writing};
+use crate::{
     Command, EntryMoment, Key, Machine, NEWEST_LEVEL, Outcome, RecordedEntry, Stamp, StepBuffer,
     Store, TimedOp, Transaction, WatchedBuffer, WriteOp, WrittenKey,
 };
-use crate::raft::{Bytes, Entry, Index, Membership, Payload, Position};
+use raftkv_raft::{Bytes, Entry, Index, Membership, Payload, Position};
 use std::collections::BTreeSet;
 
 /// No entry has so much work, so it shows that a recording was installed.
@@ -61,7 +61,7 @@ fn record(store: &Store, entry: &Entry) -> Option<Box<RecordedEntry>> {
     }
     let keys = || [0, 2].into_iter().flat_map(|db| names.iter().map(move |key| (db, key)));
     for (db, key) in keys() {
-        let held = store.database(db).map_or(crate::kv::Held::NOTHING, |it| it.held(key));
+        let held = store.database(db).map_or(crate::Held::NOTHING, |it| it.held(key));
         scratch.database_mut(db).adopt_held(key, held);
     }
     let (at, mut steps, mut reply) =
@@ -178,7 +178,7 @@ fn an_event_of_a_command_that_is_no_step_ends_the_recording() {
     let is_kept = [true, false].map(|has_changed_key| {
         let mut scratch = Store::recording_scratch();
         scratch.begin_recording(&target);
-        scratch.note_event(crate::kv::EventClass::Generic, "del", b"a");
+        scratch.note_event(crate::EventClass::Generic, "del", b"a");
         scratch.settle_recording(has_changed_key);
         scratch.end_recording(&[], 0).is_some()
     });

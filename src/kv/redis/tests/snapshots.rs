@@ -1,9 +1,9 @@
 //! Snapshots of collections and databases.
 
 use super::*;
-use crate::kv::redis::{Reading, Sees};
-use crate::kv::{ReadOp, RequestId};
-use crate::raft::Membership;
+use crate::redis::{Reading, Sees};
+use crate::{ReadOp, RequestId};
+use raftkv_raft::Membership;
 
 fn reloaded(machine: &mut Machine) -> Machine {
     load(snapshot(machine).chunks(1000)).expect("it is sound")
@@ -38,7 +38,7 @@ fn databases_that_were_emptied_leave_no_trace_in_a_snapshot() {
 
 #[test]
 fn users_that_are_the_initial_ones_again_leave_no_trace_in_a_snapshot() {
-    let mut users = crate::kv::Users::default();
+    let mut users = crate::Users::default();
     users.set("ann", b"on", 1).expect("a valid rule");
     assert_eq!(users.delete(["ann"].into_iter(), 2), 1);
     let [emptied, initial] = [users, Default::default()].map(|users| {
@@ -83,7 +83,7 @@ fn a_node_that_restarts_often_has_the_outcomes_and_the_snapshots_of_one_that_nev
                 _ => any_command(&mut rng),
             };
             if index % 40 == seed {
-                let level = rng.choice([0, 6, crate::kv::NEWEST_LEVEL]).expect("there are some");
+                let level = rng.choice([0, 6, crate::NEWEST_LEVEL]).expect("there are some");
                 let payload =
                     Payload::Members(Membership { level, ..Membership::default() }.into());
                 let entry = Entry { term: 1, index, payload };

@@ -1,23 +1,23 @@
 //! What the messages of the server carry, and the bytes of those with several fields.
 
-use crate::node::ClockReading;
-use crate::protocol::binary::peer::NUMBER_MAX;
-use crate::protocol::redis::shard_channels::is_too_long;
-use crate::raft::Index;
-use crate::raft::payload::read_text;
-use crate::util::codec::{Malformed, Reader, put_blob, put_bool, put_u32, put_u64};
+use crate::binary::peer::NUMBER_MAX;
+use crate::redis::shard_channels::is_too_long;
+use raftkv_node::ClockReading;
+use raftkv_raft::Index;
+use raftkv_raft::payload::read_text;
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_bool, put_u32, put_u64};
 use std::rc::Rc;
 use std::time::Duration;
 
 /// A longer announcement counts as this, which bounds the delay of a failover if the sender then
 /// freezes. It covers what an entry of the largest default size, 256 MiB, announces.
-pub(crate) const LONG_TURN_MAX: Duration = Duration::from_secs(33);
+pub const LONG_TURN_MAX: Duration = Duration::from_secs(33);
 /// The longest name of a release.
 const RELEASE_BYTES_MAX: usize = 64;
 
 /// Nodes compare their wall clocks (`node/cluster_time.rs`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ClockMessage {
+pub enum ClockMessage {
     Ask { asked_at_ms: u64 },
     Answer(ClockReading),
 }
@@ -38,7 +38,7 @@ pub(super) fn read_clock(reader: &mut Reader<'_>) -> Result<ClockReading, Malfor
 
 /// A node learns, for `WAIT`, which members have an entry on their disks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Durability {
+pub enum Durability {
     /// The receiver reports its progress until it has this entry.
     Ask(Index),
     /// The sender has synced the committed entries up to this one.
@@ -48,7 +48,7 @@ pub(crate) enum Durability {
 /// What `SCRIPT LOAD` and `SCRIPT FLUSH` have done. Each node sends every script that it learns of to
 /// every member, and all of them on every new connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct LoadedScript<'a> {
+pub struct LoadedScript<'a> {
     /// The newest flush that the sender knows, in milliseconds of Unix time; 0: none.
     pub flushed_at_ms: u64,
     /// A script that was loaded after it.
@@ -58,7 +58,7 @@ pub(crate) struct LoadedScript<'a> {
 /// A node may be silent for a while, because it runs a long script, or copies and syncs a large entry.
 /// The announcement changes only timers, so safety does not depend on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct LongTurn {
+pub struct LongTurn {
     pub duration: Duration,
     /// Whether the sender leads. One that has stepped down must not keep its followers waiting.
     pub leads: bool,
@@ -79,7 +79,7 @@ impl LongTurn {
 
 /// A leader must not accept more than each voter can apply. Each figure is in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum MemoryReport {
+pub enum MemoryReport {
     Limit(usize),
     /// How far the node is beyond the memory at which the store must not grow.
     Pressure(usize),
@@ -89,7 +89,7 @@ pub(crate) enum MemoryReport {
 
 /// Ping and Pong measure the round trip, and tell the sender's release.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Ping {
+pub struct Ping {
     pub is_pong: bool,
     /// Such as `0.2.0`.
     pub release: String,
@@ -104,7 +104,7 @@ impl Ping {
 /// A published message that does not travel in the log. It names the entry that it follows, and the
 /// receiver delivers it after that entry, as Redis would.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Publication {
+pub struct Publication {
     /// The publisher's earlier writes are in the log up to this entry.
     pub after: Index,
     /// A script of the receiver's client has published it, and the receiver sends it to all members. So
@@ -137,7 +137,7 @@ impl Publication {
 
 /// A channel or a pattern.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Topic {
+pub struct Topic {
     pub is_pattern: bool,
     pub name: Rc<[u8]>,
 }
@@ -145,7 +145,7 @@ pub(crate) struct Topic {
 /// The present number of subscribers of each topic. 0: the last one has left. The numbers hold for the
 /// connection on which they come, and a new connection begins with all of them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct SubscriberCounts(pub Vec<(Topic, u32)>);
+pub struct SubscriberCounts(pub Vec<(Topic, u32)>);
 
 impl SubscriberCounts {
     pub(super) fn put(&self, out: &mut Vec<u8>) {

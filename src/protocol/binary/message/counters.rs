@@ -1,13 +1,13 @@
 //! Named numbers for `INFO`, as members exchange them.
 
-use crate::util::codec::{Malformed, Reader, put_blob, put_list, put_u8, put_u16, put_u64};
+use raftkv_util::codec::{Malformed, Reader, put_blob, put_list, put_u8, put_u16, put_u64};
 
 /// Scripts choose the codes of their errors, so the names need a limit. Further counters are left out.
 const COUNTERS_MAX: usize = 32 * 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
-pub(crate) enum CounterKind {
+pub enum CounterKind {
     /// A field of `INFO` that is a plain number.
     Field = 0,
     /// A field that `INFO` shows in seconds. As in Redis, it outlasts `CONFIG RESETSTAT`.
@@ -20,7 +20,7 @@ pub(crate) enum CounterKind {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Counter {
+pub struct Counter {
     pub kind: CounterKind,
     pub name: String,
     /// The number of the node that has counted. It is 0 in a sum.
@@ -37,7 +37,7 @@ impl Counter {
 
 /// Sorted by kind, name and node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Counters(Vec<Counter>);
+pub struct Counters(Vec<Counter>);
 
 impl Counters {
     pub fn iter(&self) -> std::slice::Iter<'_, Counter> {

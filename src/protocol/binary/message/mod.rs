@@ -9,25 +9,25 @@ mod surveys;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use bodies::{
+pub use bodies::{
     ClockMessage, Durability, LONG_TURN_MAX, LoadedScript, LongTurn, MemoryReport, Ping,
     Publication, SubscriberCounts, Topic,
 };
-pub(crate) use counters::{Counter, CounterKind, Counters};
-pub(crate) use surveys::{Finding, ListenerEvent, PauseOrder, Query, SlowEntry};
+pub use counters::{Counter, CounterKind, Counters};
+pub use surveys::{Finding, ListenerEvent, PauseOrder, Query, SlowEntry};
 
 use super::peer;
-use crate::node::{NodeMessage, SearchState};
-use crate::raft::payload::{put_membership, read_membership};
-use crate::raft::{Membership, NodeId};
-use crate::util::codec::{
+use raftkv_node::{NodeMessage, SearchState};
+use raftkv_raft::payload::{put_membership, read_membership};
+use raftkv_raft::{Membership, NodeId};
+use raftkv_util::codec::{
     Malformed, Reader, put_blob, put_bool, put_list, put_option, put_u8, put_u16, put_u64,
     read_list,
 };
 use std::rc::Rc;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Message {
+pub enum Message {
     Node(NodeMessage),
     /// The hashes of the keys that the sender's clients have read since its last report.
     Cache(Vec<u64>),

@@ -1,8 +1,8 @@
 //! What members ask and tell each other about their Redis clients.
 
 use super::Counters;
-use crate::protocol::redis::{ClientKind, Clients, PauseScope};
-use crate::util::codec::{
+use crate::redis::{ClientKind, Clients, PauseScope};
+use raftkv_util::codec::{
     Malformed, Reader, put_blob, put_bool, put_i64, put_list, put_option, put_u8, put_u64,
     read_list,
 };
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// The part of a command that the other members execute.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Query {
+pub enum Query {
     ListClients(Box<Clients>),
     KillClients(Box<Clients>),
     Unblock {
@@ -41,7 +41,7 @@ pub(crate) enum Query {
 
 /// `CLIENT PAUSE` or `UNPAUSE`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct PauseOrder {
+pub struct PauseOrder {
     /// Each `CLIENT UNPAUSE` raises it.
     pub epoch: u64,
     /// The time that is left, and which commands wait.
@@ -70,7 +70,7 @@ impl PauseOrder {
 
 /// One member's answer to a [`Query`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Finding {
+pub enum Finding {
     /// How many clients the query has concerned.
     Count(u64),
     /// Lines of `CLIENT LIST`.
@@ -87,7 +87,7 @@ pub(crate) enum Finding {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct SlowEntry {
+pub struct SlowEntry {
     pub id: u64,
     /// The entry as an element of the reply to `SLOWLOG GET`.
     pub reply: Vec<u8>,
@@ -95,7 +95,7 @@ pub(crate) struct SlowEntry {
 
 /// What concerns a listener, which is the target of a `REDIRECT` at another node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum ListenerEvent {
+pub enum ListenerEvent {
     Invalidate(Vec<Vec<u8>>),
     InvalidateAll,
     Closed,

@@ -1,6 +1,6 @@
 use super::*;
-use crate::kv::Request;
-use crate::node::{ClockReading, Forward, ForwardBody, Submission, TermTag};
+use raftkv_kv::Request;
+use raftkv_node::{ClockReading, Forward, ForwardBody, Submission, TermTag};
 use std::time::Duration;
 
 fn bytes_of(message: &Message) -> Vec<u8> {
@@ -85,10 +85,10 @@ fn the_messages_of_surveys_have_their_documented_bytes() {
 
 #[test]
 fn notices_have_their_documented_bytes() {
-    use crate::raft::Notice::*;
+    use raftkv_raft::Notice::*;
     let (long, time) = (u64::to_be_bytes, Duration::from_micros);
     let grant = GrantLease { asked_at: time(1), length: time(2), floor: 3 };
-    let end = crate::raft::Position { index: 1, term: 2 };
+    let end = raftkv_raft::Position { index: 1, term: 2 };
     for (notice, kind, body) in [
         (Synced { index: 1, holders: vec![2] }, 0, [&long(1)[..], &[1], &long(2)].concat()),
         (HolderSynced { index: 1 }, 1, long(1).into()),
@@ -100,8 +100,8 @@ fn notices_have_their_documented_bytes() {
         (WantsStretch(false), 7, Vec::new()),
         (SureVote, 8, Vec::new()),
         (WantsBarrier, 11, Vec::new()),
-        (LogEnd(crate::raft::LogEnd::Whole(end)), 9, [1, 2].map(long).concat()),
-        (LogEnd(crate::raft::LogEnd::Damaged(end)), 10, [1, 2].map(long).concat()),
+        (LogEnd(raftkv_raft::LogEnd::Whole(end)), 9, [1, 2].map(long).concat()),
+        (LogEnd(raftkv_raft::LogEnd::Damaged(end)), 10, [1, 2].map(long).concat()),
     ] {
         let message = Message::Node(NodeMessage::Notice { term: 7, notice });
         assert_only_encoding(message, &[&[0x60][..], &long(7), &[kind], &body].concat());
@@ -128,7 +128,7 @@ fn a_cache_report_ends_with_the_hashes() {
 
 #[test]
 fn a_pause_has_its_documented_bytes() {
-    let pause = Some((Duration::from_millis(5), crate::protocol::redis::PauseScope::All));
+    let pause = Some((Duration::from_millis(5), crate::redis::PauseScope::All));
     let message = Message::Query { id: 7, query: Query::Pause(PauseOrder { epoch: 2, pause }) };
     let long = u64::to_be_bytes;
     let documented = [&[0x69][..], &long(7), &[10], &long(2), &[1], &long(5), &[1]].concat();

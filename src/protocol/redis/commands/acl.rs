@@ -1,16 +1,16 @@
 //! `ACL`. Passwords are hashed here, before anybody keeps them.
 
 use super::prelude::*;
-use crate::kv::UserError;
-use crate::kv::{
-    Command, DEFAULT_USER, Rule, USERS_LEVEL, UsersChange, hex, is_user_name, selector_rules,
-};
-use crate::protocol::acl::{
+use crate::acl::{
     AclQuery, PASSWORD_CHARS_MIN, has_first_argument, hash_password, is_known, names_in,
 };
-use crate::protocol::redis::args::NO_ACL_FILE;
-use crate::protocol::redis::reply::user_error;
-use crate::protocol::redis::table::CATEGORIES;
+use crate::redis::args::NO_ACL_FILE;
+use crate::redis::reply::user_error;
+use crate::redis::table::CATEGORIES;
+use raftkv_kv::UserError;
+use raftkv_kv::{
+    Command, DEFAULT_USER, Rule, USERS_LEVEL, UsersChange, hex, is_user_name, selector_rules,
+};
 
 pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
 
@@ -141,7 +141,7 @@ fn set_user(args: &mut Args<'_>) -> Parsed {
 }
 
 /// The rules that are not empty. A selector may come as several arguments, and becomes one rule.
-pub(crate) fn joined_selectors(arguments: &[&[u8]]) -> Result<Vec<Vec<u8>>, String> {
+pub fn joined_selectors(arguments: &[&[u8]]) -> Result<Vec<Vec<u8>>, String> {
     let (mut rest, mut rules) = (arguments.iter().filter(|it| !it.is_empty()), Vec::new());
     while let Some(first) = rest.next() {
         let mut rule = first.to_vec();
@@ -164,7 +164,7 @@ fn user_name(name: &[u8]) -> Result<&str, String> {
 }
 
 /// A refused rule for its error. Only a selector can be refused for a password, which is left out.
-pub(crate) fn shown_rule(rule: &[u8]) -> String {
+pub fn shown_rule(rule: &[u8]) -> String {
     let is_password = |at: &usize| b"><".contains(&rule[*at]) && b"( ".contains(&rule[at - 1]);
     match (1..rule.len()).find(is_password) {
         Some(at) => format!("{}...", text(&rule[..=at])),
@@ -202,7 +202,7 @@ fn check_channels(rules: &[Rule<'_>]) -> Result<(), String> {
 }
 
 /// A rule as the log has it.
-pub(crate) fn checked_rule(rule: &[u8]) -> Result<Vec<u8>, String> {
+pub fn checked_rule(rule: &[u8]) -> Result<Vec<u8>, String> {
     let hashed = |sign: char, password: &[u8]| {
         format!("{sign}{}", hex(&hash_password(password))).into_bytes()
     };

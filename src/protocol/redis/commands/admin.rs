@@ -1,11 +1,11 @@
 //! What operators type. Each command but `REPLICAOF` concerns only the node that gets it.
 
 use super::prelude::*;
-use crate::kv::following::FollowStep;
-use crate::kv::{LEVEL_9, Outcome, Request, StepOutcome, parse_integer};
-use crate::protocol::acl::guards;
-use crate::protocol::redis::resp::{put_array, put_error, put_integer, put_simple};
-use crate::protocol::redis::{Format, REDIS_VERSION};
+use crate::acl::guards;
+use crate::redis::resp::{put_array, put_error, put_integer, put_simple};
+use crate::redis::{Format, REDIS_VERSION};
+use raftkv_kv::following::FollowStep;
+use raftkv_kv::{LEVEL_9, Outcome, Request, StepOutcome, parse_integer};
 use std::time::Duration;
 
 pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
@@ -98,7 +98,7 @@ const MODULE: &[Row] = &[
         .doc("MODULE LIST", "their names and versions"),
 ];
 
-pub(crate) const NO_REPLICAS: &str = "ERR raftkv has no replicas of Redis: nothing was done. It sends \
+pub const NO_REPLICAS: &str = "ERR raftkv has no replicas of Redis: nothing was done. It sends \
     an RDB file to `redis-cli --rdb` of Redis 6.2 or later, and `cltraft member` adds a node";
 
 const NO_MASTER: &str = "ERR raftkv does not support Redis's replication by this command; `cltraft \
@@ -221,7 +221,7 @@ fn bgrewriteaof(args: &mut Args<'_>) -> Parsed {
 }
 
 /// The reply to `WAITAOF` in a transaction or a script, whose own reply comes after the commit.
-pub(crate) fn put_synced(out: &mut Vec<u8>, commits_are_synced: bool, replicas: u32) {
+pub fn put_synced(out: &mut Vec<u8>, commits_are_synced: bool, replicas: u32) {
     put_array(out, 2);
     put_integer(out, commits_are_synced.into());
     put_integer(out, if commits_are_synced { replicas.into() } else { 0 });

@@ -3,8 +3,8 @@
 use super::admin::{Admin, admin, pause};
 use super::connection::{client_name, plain_text};
 use super::prelude::*;
-use crate::kv::parse_integer;
-use crate::protocol::acl::guards;
+use crate::acl::guards;
+use raftkv_kv::parse_integer;
 
 pub(super) const FAMILY: Family =
     Family { group: "connection", reported_flags: &["fast"], rows: ROWS };

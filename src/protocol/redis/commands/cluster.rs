@@ -2,8 +2,8 @@
 //! libraries find the leader.
 
 use super::prelude::*;
-use crate::kv::{FeatureLevel, MemberRequest, Request};
-use crate::raft::payload::NAME_BYTES_MAX;
+use raftkv_kv::{FeatureLevel, MemberRequest, Request};
+use raftkv_raft::payload::NAME_BYTES_MAX;
 
 pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
 
@@ -154,5 +154,5 @@ fn member_name(name: &[u8]) -> Result<String, String> {
 
 /// The reply to `RAFT HELP`.
 pub fn raft_help() -> String {
-    crate::protocol::redis::help::lines(&RAFT.iter().collect::<Vec<_>>())
+    crate::redis::help::lines(&RAFT.iter().collect::<Vec<_>>())
 }

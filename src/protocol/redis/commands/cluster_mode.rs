@@ -40,10 +40,10 @@ const CLUSTER: &[Row] = &[
         .doc("CLUSTER SLOTS", "the range of all slots with its nodes, the leader first"),
 ];
 
-pub(crate) const HASH_SLOTS: u16 = 16384;
+pub const HASH_SLOTS: u16 = 16384;
 
 /// Clients that choose their mode by themselves look for this text.
-pub(crate) const CLUSTER_MODE_IS_OFF: &str = "ERR This instance has cluster support disabled";
+pub const CLUSTER_MODE_IS_OFF: &str = "ERR This instance has cluster support disabled";
 
 #[derive(Debug, PartialEq)]
 pub enum ClusterQuery {
@@ -76,7 +76,7 @@ fn keyslot(args: &mut Args<'_>) -> Parsed {
 }
 
 /// By the Redis Cluster specification: CRC-16/XMODEM of the key, or of its hash tag.
-pub(crate) fn hash_slot(key: &[u8]) -> u16 {
+pub fn hash_slot(key: &[u8]) -> u16 {
     let tag = || {
         let after = &key[key.iter().position(|byte| *byte == b'{')? + 1..];
         Some(&after[..after.iter().position(|byte| *byte == b'}')?]).filter(|tag| !tag.is_empty())

@@ -1,9 +1,9 @@
 //! Commands about the connection itself. `CLIENT` has a file of its own.
 
 use super::prelude::*;
-use crate::kv::parse_integer;
-use crate::protocol::acl::Credentials;
-use crate::protocol::redis::resp::Version;
+use crate::acl::Credentials;
+use crate::redis::resp::Version;
+use raftkv_kv::parse_integer;
 
 pub(super) const FAMILY: Family =
     Family { group: "connection", reported_flags: &["fast"], rows: ROWS };
@@ -95,7 +95,7 @@ fn auth(args: &mut Args<'_>) -> Parsed {
 
 fn select(args: &mut Args<'_>) -> Parsed {
     let [index] = args.take()?;
-    local(Local::Select(crate::kv::redis::database(index)?))
+    local(Local::Select(raftkv_kv::redis::database(index)?))
 }
 
 pub(super) fn client_name(name: &[u8]) -> Result<String, String> {

@@ -1,10 +1,10 @@
 //! Commands that set or read expiry times.
 
 use super::prelude::*;
-use crate::kv::redis::TimeForm;
-use crate::kv::{Expiry, Found, ReadOp, Request, StepOutcome, TimeCondition, TimedOp};
-use crate::protocol::redis::Format;
-use crate::protocol::redis::resp::{put_error, put_null};
+use crate::redis::Format;
+use crate::redis::resp::{put_error, put_null};
+use raftkv_kv::redis::TimeForm;
+use raftkv_kv::{Expiry, Found, ReadOp, Request, StepOutcome, TimeCondition, TimedOp};
 
 pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[], rows: ROWS };
 
@@ -54,7 +54,7 @@ pub struct Time {
 
 impl Time {
     /// As in Redis: -2 if the key does not exist, -1 if it never expires.
-    pub(crate) fn number(self, expires_at: Option<u64>, now: u64) -> i64 {
+    pub fn number(self, expires_at: Option<u64>, now: u64) -> i64 {
         let time = match expires_at {
             None => return -2,
             Some(0) => return -1,

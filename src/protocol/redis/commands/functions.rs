@@ -3,21 +3,21 @@
 use super::prelude::*;
 use super::scripting::{ScriptName, call_with_keys};
 use super::server::accept_flush_mode;
-use crate::kv::redis::{dump_libraries, dumped_libraries};
-use crate::kv::{
+use crate::redis::resp::{
+    Version, put_array, put_bulk, put_integer, put_map, put_null, put_simple,
+};
+use raftkv_kv::redis::{dump_libraries, dumped_libraries};
+use raftkv_kv::{
     AddPolicy, FUNCTION_NAME_BYTES_MAX, Functions, LEVEL_8, LIBRARIES_BYTES_MAX, Library,
     NO_LIBRARY, glob, is_function_name, parse_integer, too_many_functions,
 };
-use crate::protocol::redis::resp::{
-    Version, put_array, put_bulk, put_integer, put_map, put_null, put_simple,
-};
-use crate::util::resp::put_set;
+use raftkv_util::resp::put_set;
 
 pub(super) const FAMILY: Family =
     Family { group: "scripting", reported_flags: &["noscript"], rows: ROWS };
 
 /// Where the call of a script has a hash, that of a function has this and its name in lower case.
-pub(crate) const FUNCTION_PREFIX: &str = "function ";
+pub const FUNCTION_PREFIX: &str = "function ";
 /// The longest pattern of `FUNCTION LIST`. Matching takes its length times that of all names.
 const LIBRARY_PATTERN_BYTES_MAX: usize = 128;
 

@@ -2,14 +2,14 @@
 
 use super::FAMILIES;
 use super::prelude::*;
-use crate::kv::glob;
-use crate::protocol::acl::names_in;
-use crate::protocol::redis::key_flags::KeyFlags;
-use crate::protocol::redis::logged::LOGGED;
-use crate::protocol::redis::resp::{
+use crate::acl::names_in;
+use crate::redis::key_flags::KeyFlags;
+use crate::redis::logged::LOGGED;
+use crate::redis::resp::{
     Version, put_array, put_bulk, put_integer, put_map, put_null, put_set, put_simple,
 };
-use crate::protocol::redis::table::{CATEGORIES, Call, find, names, rows};
+use crate::redis::table::{CATEGORIES, Call, find, names, rows};
+use raftkv_kv::glob;
 
 pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
 

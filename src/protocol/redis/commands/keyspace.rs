@@ -2,7 +2,7 @@
 
 use super::admin::{Admin, admin};
 use super::prelude::*;
-use crate::kv::{Blobs, Command, ReadOp, Request, USERS_LEVEL, WriteOp};
+use raftkv_kv::{Blobs, Command, ReadOp, Request, USERS_LEVEL, WriteOp};
 
 pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[], rows: ROWS };
 

@@ -1,12 +1,10 @@
 //! `LEASE`, and its replies.
 
 use super::prelude::*;
-use crate::kv::{
+use crate::redis::resp::{Version, put_array, put_bulk, put_error, put_integer, put_null};
+use raftkv_kv::{
     Command, EndedLeases, FoundLease, LEASE_ID_MAX, LEASE_TTL_MS_MAX, LeaseChange, LeaseId,
     LeaseRequest, Request, USERS_LEVEL,
-};
-use crate::protocol::redis::resp::{
-    Version, put_array, put_bulk, put_error, put_integer, put_null,
 };
 
 pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[], rows: ROWS };
@@ -108,12 +106,7 @@ pub(crate) fn put_renewed(out: &mut Vec<u8>, ttls_ms: &[u64]) {
     }
 }
 
-pub(crate) fn put_lease(
-    out: &mut Vec<u8>,
-    version: Version,
-    shape: Shape,
-    lease: Option<&FoundLease>,
-) {
+pub fn put_lease(out: &mut Vec<u8>, version: Version, shape: Shape, lease: Option<&FoundLease>) {
     let reply = if let Shape::Lease(reply) = shape { reply } else { LeaseReply::Left };
     match (reply, lease) {
         (LeaseReply::Left, Some(lease)) => put_integer(out, seconds(lease.left_ms)),
@@ -129,7 +122,7 @@ pub(crate) fn put_lease(
     }
 }
 
-pub(crate) fn put_leases(out: &mut Vec<u8>, ids: &[LeaseId]) {
+pub fn put_leases(out: &mut Vec<u8>, ids: &[LeaseId]) {
     put_array(out, ids.len());
     ids.iter().for_each(|id| put_integer(out, *id as i64));
 }

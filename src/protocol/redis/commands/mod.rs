@@ -56,11 +56,11 @@ pub(super) const FAMILIES: &[Family] = &[
 
 /// What rows and handlers are written with.
 mod prelude {
-    pub(super) use crate::kv::redis::key_specs::{Access::*, *};
-    pub(super) use crate::kv::redis::signature::{Nesting::*, at_least, between, exactly};
-    pub(super) use crate::protocol::redis::Shape;
-    pub(super) use crate::protocol::redis::action::*;
-    pub(super) use crate::protocol::redis::args::*;
-    pub(super) use crate::protocol::redis::logged::{invoke, logged};
-    pub(super) use crate::protocol::redis::table::{Family, Row, command};
+    pub(super) use crate::redis::Shape;
+    pub(super) use crate::redis::action::*;
+    pub(super) use crate::redis::args::*;
+    pub(super) use crate::redis::logged::{invoke, logged};
+    pub(super) use crate::redis::table::{Family, Row, command};
+    pub(super) use raftkv_kv::redis::key_specs::{Access::*, *};
+    pub(super) use raftkv_kv::redis::signature::{Nesting::*, at_least, between, exactly};
 }

@@ -1,9 +1,9 @@
 //! Commands after which the server sends messages on its own.
 
 use super::prelude::*;
-use crate::protocol::acl::guards;
-use crate::protocol::redis::shard_channels::{shard_channel, shard_name};
-use crate::raft::Index;
+use crate::acl::guards;
+use crate::redis::shard_channels::{shard_channel, shard_name};
+use raftkv_raft::Index;
 use std::rc::Rc;
 
 pub(super) const FAMILY: Family = Family {

@@ -1,10 +1,10 @@
 //! `QUEUES`, which protects job queues (`kv/queues/`).
 
 use super::prelude::*;
-use crate::kv::{
+use crate::redis::resp::{Version, put_array, put_bulk, put_integer, put_map};
+use raftkv_kv::{
     LEVEL_8, LEVEL_9, PROTECTED_PATTERNS_MAX, Protected, Queues, QueuesChange, Request, glob,
 };
-use crate::protocol::redis::resp::{Version, put_array, put_bulk, put_integer, put_map};
 
 pub(super) const FAMILY: Family = Family { group: "server", reported_flags: &[], rows: ROWS };
 
@@ -51,7 +51,7 @@ fn unpark(args: &mut Args<'_>) -> Parsed {
     ask(Request::Write { command: change.to_bytes().into() }, Shape::Plain)
 }
 
-pub(crate) fn put_queues(queues: &Queues, out: &mut Vec<u8>, version: Version) {
+pub fn put_queues(queues: &Queues, out: &mut Vec<u8>, version: Version) {
     put_array(out, queues.patterns().len());
     for Protected { pattern, rule } in queues.patterns() {
         let holds = queues.holds().filter(|hold| glob::matches(&pattern, &hold.key));

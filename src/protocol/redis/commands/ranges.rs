@@ -1,9 +1,9 @@
 //! Commands that search the keyspace. They only read, and how much they read at once is limited.
 
 use super::prelude::*;
-use crate::kv::collections::Type;
-use crate::kv::{Range, ReadOp, glob};
-use crate::protocol::acl::guards;
+use crate::acl::guards;
+use raftkv_kv::collections::Type;
+use raftkv_kv::{Range, ReadOp, glob};
 use std::rc::Rc;
 
 pub(super) const FAMILY: Family = Family { group: "generic", reported_flags: &[], rows: ROWS };

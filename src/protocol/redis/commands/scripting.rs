@@ -3,7 +3,7 @@
 use super::functions::{FUNCTION_PREFIX, by_function_name};
 use super::prelude::*;
 use super::server::accept_flush_mode;
-use crate::kv::RequestId;
+use raftkv_kv::RequestId;
 use std::rc::Rc;
 
 pub(super) const FAMILY: Family =
@@ -72,7 +72,7 @@ pub enum ScriptName {
 
 /// The words of a valid [`ScriptCall`], for a caller that needs no copy of them.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct ScriptWords<'a> {
+pub struct ScriptWords<'a> {
     script: &'a [u8],
     /// `None`: the word is the text of the script.
     to_name: Option<fn(&[u8]) -> ScriptName>,
@@ -84,7 +84,7 @@ pub(crate) struct ScriptWords<'a> {
 impl<'a> ScriptWords<'a> {
     /// `None`: the command calls no script, or its reply is an error.
     #[inline]
-    pub fn of(call: &crate::protocol::redis::Call<'a>) -> Option<Self> {
+    pub fn of(call: &crate::redis::Call<'a>) -> Option<Self> {
         let to_name: Option<fn(&[u8]) -> ScriptName> = match call.row.name {
             "eval" | "eval_ro" => None,
             "evalsha" | "evalsha_ro" => Some(by_hash),
@@ -92,7 +92,7 @@ impl<'a> ScriptWords<'a> {
             _ => return None,
         };
         let [script, count, rest @ ..] = call.args else { return None };
-        let count = usize::try_from(crate::kv::parse_integer(count)?).ok()?;
+        let count = usize::try_from(raftkv_kv::parse_integer(count)?).ok()?;
         let ((keys, arguments), may_write) =
             (rest.split_at_checked(count)?, !call.row.name.ends_with("_ro"));
         Some(ScriptWords { script, to_name, keys, arguments, may_write })

@@ -1,10 +1,10 @@
 //! The `FT.*` commands.
 
 use super::prelude::*;
-use crate::kv::search::Definition;
-use crate::kv::{
+use raftkv_kv::{
     Alias, Blobs, IndexChange, IndexQuestion, IndexRead, LEVEL_12, LEVEL_13, Request, SavedIndex,
 };
+use raftkv_search::Definition;
 
 pub(super) const FAMILY: Family =
     Family { group: "search", reported_flags: &["module"], rows: ROWS };

@@ -2,8 +2,8 @@
 
 use super::prelude::*;
 use super::settings::{CONFIG, SLOWLOG};
-use crate::kv::redis::flush_all;
-use crate::kv::{ReadOp, Request, WriteOp, parse_integer};
+use raftkv_kv::redis::flush_all;
+use raftkv_kv::{ReadOp, Request, WriteOp, parse_integer};
 
 /// `FLUSHALL`, `FLUSHDB` and `SWAPDB` are `@admin`, unlike in Redis, so that a user with `+@all -@admin`
 /// cannot delete everybody's data.

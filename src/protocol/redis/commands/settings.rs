@@ -2,10 +2,10 @@
 
 use super::prelude::*;
 use super::server::ConfigQuery;
-use crate::kv::{ClusterSetting, DEFAULT_USER, EvictionPolicy, parse_integer};
-use crate::protocol::acl::{PASSWORD_CHARS_MIN, hash_password, require_password};
-use crate::protocol::redis::Notifications;
-use crate::protocol::redis::known_settings::{self, Meaning, StartSetting};
+use crate::acl::{PASSWORD_CHARS_MIN, hash_password, require_password};
+use crate::redis::Notifications;
+use crate::redis::known_settings::{self, Meaning, StartSetting};
+use raftkv_kv::{ClusterSetting, DEFAULT_USER, EvictionPolicy, parse_integer};
 
 /// A node keeps the values of settings without effect, for `CONFIG GET`.
 const SETTING_BYTES_MAX: usize = 4096;
@@ -61,7 +61,7 @@ pub enum Setting {
     Percentiles(Vec<f64>),
     LogLevel(log::LevelFilter),
     ProtectedMode(bool),
-    AppendFsync(crate::node::AppendFsync),
+    AppendFsync(raftkv_node::AppendFsync),
     /// Seconds, and the changes that make a save of Redis's files due after them.
     SavePoints(Vec<(u64, u64)>),
     AppendOnly(bool),
@@ -92,7 +92,7 @@ impl Setting {
     pub const PASSWORD: &str = "requirepass";
 
     /// The setting and its value in the log, if it concerns all nodes.
-    pub(crate) fn of_cluster(&self) -> Option<(ClusterSetting, u64)> {
+    pub fn of_cluster(&self) -> Option<(ClusterSetting, u64)> {
         match *self {
             Setting::MaxMemory(bytes) => Some((ClusterSetting::MaxMemory, bytes as u64)),
             Setting::Policy(policy) => Some((ClusterSetting::Policy, policy as u64)),

@@ -3,10 +3,10 @@
 use super::expiry;
 use super::leases::lease_id;
 use super::prelude::*;
-use crate::kv::redis::TimeForm;
-use crate::kv::redis::set_options::{Comparison, Lifetime, SetOptions};
-use crate::kv::{Blobs, Condition, Expiry, KeyAccess, ReadOp, Request, TimedOp, WriteOp};
-use crate::protocol::redis::lcs;
+use crate::redis::lcs;
+use raftkv_kv::redis::TimeForm;
+use raftkv_kv::redis::set_options::{Comparison, Lifetime, SetOptions};
+use raftkv_kv::{Blobs, Condition, Expiry, KeyAccess, ReadOp, Request, TimedOp, WriteOp};
 
 pub(super) const FAMILY: Family = Family { group: "string", reported_flags: &[], rows: ROWS };
 

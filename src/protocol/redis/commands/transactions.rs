@@ -1,9 +1,9 @@
 //! `MULTI` and its relatives, and `SESSION`.
 
 use super::prelude::*;
-use crate::kv::{Command, Request, RequestId};
-use crate::protocol::redis::ScriptCall;
-use crate::protocol::redis::table::Call;
+use crate::redis::ScriptCall;
+use crate::redis::table::Call;
+use raftkv_kv::{Command, Request, RequestId};
 
 pub(super) const FAMILY: Family = Family { group: "transactions", reported_flags: &[], rows: ROWS };
 

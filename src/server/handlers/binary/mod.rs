@@ -6,18 +6,18 @@ use super::context::{Context, Question};
 use super::requests::ReplyTo;
 use super::unauthenticated::UNAUTHENTICATED_REQUEST_BYTES_MAX;
 use super::users::{Login, LoginError, NotAllowed, USERS_IN_DOUBT};
-use crate::kv::redis::flush_all;
-use crate::kv::{
+use crate::admission::memory::{Charge, Total};
+use crate::admission::{Owed, Pause, Step};
+use raftkv_kv::redis::flush_all;
+use raftkv_kv::{
     Answer, Command, EntryKind, FLOOR_LEVEL, Failure, FailureCode, LEVEL_12, Opcode, Request,
     WriteOp,
 };
-use crate::node::{BINARY_CLIENT, Node, RequestKind, Routing, Sequence};
-use crate::protocol::acl::{self, Credentials};
-use crate::protocol::binary::client::{self, ReplyBody, ReplyFrame, RequestBody, RequestFrame};
-use crate::protocol::binary::client_frame_bytes_max;
-use crate::protocol::binary::frame::{self, FrameStep, Skip};
-use crate::server::admission::memory::{Charge, Total};
-use crate::server::admission::{Owed, Pause, Step};
+use raftkv_node::{BINARY_CLIENT, Node, RequestKind, Routing, Sequence};
+use raftkv_protocol::acl::{self, Credentials};
+use raftkv_protocol::binary::client::{self, ReplyBody, ReplyFrame, RequestBody, RequestFrame};
+use raftkv_protocol::binary::client_frame_bytes_max;
+use raftkv_protocol::binary::frame::{self, FrameStep, Skip};
 
 #[derive(Debug)]
 pub struct BinaryClient {
@@ -100,7 +100,7 @@ impl BinaryClient {
                 let failure = if context.is_unauthenticated(&self.login) {
                     self.failure_of(&NotAllowed::NotLoggedIn)
                 } else {
-                    context.config.limits.frame_too_large(payload_bytes)
+                    raftkv_protocol::binary::frame_too_large(&context.config.limits, payload_bytes)
                 };
                 return match client::request_id(head) {
                     Some(id) => reply_failed(context, id, failure),

@@ -12,28 +12,28 @@
 mod form;
 pub mod queue;
 
-use crate::config::Config;
-use crate::kv::{
+use crate::admission::Step;
+use crate::handlers::Handler;
+use crate::handlers::binary::BinaryClient;
+use crate::handlers::context::Context;
+use crate::handlers::redis::RedisHandler;
+use crate::handlers::table::HandlerTable;
+use form::{put_frame, put_index};
+use queue::WaitsFor;
+use raftkv_config::Config;
+use raftkv_kv::{
     Answer, ChangeRef, CollectionChange, CollectionEffect, Compacted, EntryChanges, Failure,
     FailureCode, Machine,
 };
-use crate::net::{ConnId, Net};
-use crate::node::Node;
-use crate::protocol::binary::changes::Streamed;
-use crate::protocol::binary::client::{ReplyBody, ReplyFrame};
-use crate::protocol::binary::client_frame_bytes_max;
-use crate::protocol::binary::frame;
-use crate::protocol::redis;
-use crate::protocol::redis::resp::{self, Version};
-use crate::raft::Index;
-use crate::server::admission::Step;
-use crate::server::handlers::Handler;
-use crate::server::handlers::binary::BinaryClient;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::RedisHandler;
-use crate::server::handlers::table::HandlerTable;
-use form::{put_frame, put_index};
-use queue::WaitsFor;
+use raftkv_net::{ConnId, Net};
+use raftkv_node::Node;
+use raftkv_protocol::binary::changes::Streamed;
+use raftkv_protocol::binary::client::{ReplyBody, ReplyFrame};
+use raftkv_protocol::binary::client_frame_bytes_max;
+use raftkv_protocol::binary::frame;
+use raftkv_protocol::redis;
+use raftkv_protocol::redis::resp::{self, Version};
+use raftkv_raft::Index;
 use std::time::{Duration, Instant};
 
 /// The most unread bytes of one stream. More waits in the history. The changes of one entry may go
@@ -191,7 +191,7 @@ fn begin_stream(
 
 /// Whether this node may show what it has applied.
 fn can_stream(node: &Node, config: &Config) -> Result<(), Failure> {
-    if node.has_state() && node.service() != crate::node::Service::Stalled {
+    if node.has_state() && node.service() != raftkv_node::Service::Stalled {
         return Ok(());
     }
     let message = format!("{} has no state to read from; ask another", config.name);

@@ -5,8 +5,8 @@
 //! And it does no more than so much work for all of them together: the others come first in the
 //! next turn.
 
-use crate::net::ConnId;
-use crate::raft::Index;
+use raftkv_net::ConnId;
+use raftkv_raft::Index;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::time::Instant;

@@ -5,22 +5,22 @@ use super::locks::part;
 use super::maintenance::MemberUrls;
 use super::pending::PendingCall;
 use super::{CallId, EtcdClient, maintenance, responder};
-use crate::kv::{Answer, Failure, Found, FoundLease, Outcome, Refusal};
-use crate::net::Net;
-use crate::node::Node;
-use crate::protocol::etcd::answers::{put_leader, put_lease, put_leases, put_time_to_live};
-use crate::protocol::etcd::{
+use crate::handlers::requests::Asked;
+use raftkv_kv::{Answer, Failure, Found, FoundLease, Outcome, Refusal};
+use raftkv_net::Net;
+use raftkv_node::Node;
+use raftkv_protocol::etcd::answers::{put_leader, put_lease, put_leases, put_time_to_live};
+use raftkv_protocol::etcd::{
     self, Code, Method, RpcStatus, status_of, status_of_failure, status_of_member_failure,
     status_of_users,
 };
-use crate::raft::Index;
-use crate::server::handlers::requests::Asked;
+use raftkv_raft::Index;
 
 const MS_PER_SECOND: u64 = 1000;
 
 impl EtcdCalls<'_> {
     /// Brings an answer to the call that has asked.
-    pub(in crate::server::handlers) fn answer_call(
+    pub(in crate::handlers) fn answer_call(
         &mut self,
         asked: &Asked,
         (id, about): (CallId, u64),

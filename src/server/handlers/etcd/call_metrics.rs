@@ -4,10 +4,10 @@
 //! a meter that is dropped before [`CallMeter::finish`] counts its call as cancelled. Hence started
 //! minus handled is always the number of open calls.
 
-use crate::host;
-use crate::protocol::etcd::{Code, Method};
-use crate::protocol::http1::exposition::Decimal;
-use crate::protocol::http1::histogram::{GRPC_SECONDS, Histogram};
+use raftkv_host as host;
+use raftkv_protocol::etcd::{Code, Method};
+use raftkv_protocol::http1::exposition::Decimal;
+use raftkv_protocol::http1::histogram::{GRPC_SECONDS, Histogram};
 use std::cell::{Ref, RefCell};
 use std::rc::Rc;
 use std::time::Instant;

@@ -3,11 +3,11 @@
 
 use super::EtcdCalls;
 use super::{CallId, DispatchResult, Dispatched, EtcdClient};
-use crate::kv::{Command, Request};
-use crate::net::Net;
-use crate::node::Node;
-use crate::protocol::etcd::RpcStatus;
-use crate::server::handlers::context::Context;
+use crate::handlers::context::Context;
+use raftkv_kv::{Command, Request};
+use raftkv_net::Net;
+use raftkv_node::Node;
+use raftkv_protocol::etcd::RpcStatus;
 use std::time::Instant;
 
 /// An answer of at most this many bytes never waits.

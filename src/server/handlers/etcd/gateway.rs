@@ -7,14 +7,14 @@
 use super::uploads::SHORT_MESSAGE_BYTES;
 use super::wire::{AnswerPlace, CallWire};
 use super::{CallOptions, EtcdClient};
-use crate::protocol::binary::client_frame_bytes_max;
-use crate::protocol::etcd::{JsonSplitter, Method, RpcStatus, from_json};
-use crate::protocol::http1::Status::Misdirected;
-use crate::protocol::http1::{
+use crate::admission::{Pause, Step};
+use crate::handlers::context::{Context, Question};
+use raftkv_protocol::binary::client_frame_bytes_max;
+use raftkv_protocol::etcd::{JsonSplitter, Method, RpcStatus, from_json};
+use raftkv_protocol::http1::Status::Misdirected;
+use raftkv_protocol::http1::{
     self, AfterAnswer, BodyReader, HttpBody, HttpRequest, PLAIN_TEXT, RequestHead, Response,
 };
-use crate::server::admission::{Pause, Step};
-use crate::server::handlers::context::{Context, Question};
 
 /// The body of the present request, until its last byte has arrived.
 #[derive(Debug)]

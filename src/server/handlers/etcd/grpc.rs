@@ -4,12 +4,12 @@ use super::parked::ParkedRequest;
 use super::uploads::SHORT_MESSAGE_BYTES;
 use super::wire::{AnswerPlace, CallWire};
 use super::{CallId, CallOptions, EtcdClient};
-use crate::protocol::binary::client_frame_bytes_max;
-use crate::protocol::etcd::{Method, RpcStatus, framed_bytes, next_message};
-use crate::protocol::http1::{self, HttpRequest};
-use crate::protocol::http2::{Http2Event, Http2Step, RequestHead};
-use crate::server::admission::{Pause, Step};
-use crate::server::handlers::context::Context;
+use crate::admission::{Pause, Step};
+use crate::handlers::context::Context;
+use raftkv_protocol::binary::client_frame_bytes_max;
+use raftkv_protocol::etcd::{Method, RpcStatus, framed_bytes, next_message};
+use raftkv_protocol::http1::{self, HttpRequest};
+use raftkv_protocol::http2::{Http2Event, Http2Step, RequestHead};
 
 impl EtcdClient {
     /// Takes in the next frame.

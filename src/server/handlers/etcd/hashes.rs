@@ -4,12 +4,12 @@
 //! a time, for a bounded amount of work per turn.
 
 use super::{CallId, DispatchResult, Dispatched, responder};
-use crate::kv::{EtcdError, Hold, Store};
-use crate::net::{ConnId, Net};
-use crate::node::Node;
-use crate::protocol::etcd::{RpcStatus, answers, put_header, status_of};
-use crate::raft::Index;
-use crate::server::handlers::table::EtcdClients;
+use crate::handlers::table::EtcdClients;
+use raftkv_kv::{EtcdError, Hold, Store};
+use raftkv_net::{ConnId, Net};
+use raftkv_node::Node;
+use raftkv_protocol::etcd::{RpcStatus, answers, put_header, status_of};
+use raftkv_raft::Index;
 use std::collections::VecDeque;
 use std::ops::Bound;
 use xxhash_rust::xxh3::xxh3_64_with_seed;

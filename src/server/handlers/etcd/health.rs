@@ -5,12 +5,12 @@
 
 use super::wire::AnswerPlace;
 use super::{CallId, EtcdClient};
-use crate::net::{ConnId, Net};
-use crate::protocol::etcd::requests::requested_bytes;
-use crate::protocol::etcd::{Code, Method, RpcStatus, next_message};
-use crate::server::handlers::context::{Context, Question};
-use crate::server::handlers::table::EtcdClients;
-use crate::util::protobuf::put_number;
+use crate::handlers::context::{Context, Question};
+use crate::handlers::table::EtcdClients;
+use raftkv_net::{ConnId, Net};
+use raftkv_protocol::etcd::requests::requested_bytes;
+use raftkv_protocol::etcd::{Code, Method, RpcStatus, next_message};
+use raftkv_util::protobuf::put_number;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The longest request, which has only the name of a service.

@@ -3,9 +3,9 @@
 
 use super::EtcdCalls;
 use super::{CallId, EtcdClient};
-use crate::net::{ConnId, Net};
-use crate::node::Node;
-use crate::protocol::etcd::{Method, RpcStatus};
+use raftkv_net::{ConnId, Net};
+use raftkv_node::Node;
+use raftkv_protocol::etcd::{Method, RpcStatus};
 use std::time::{Duration, Instant};
 
 /// After so many of the shortest election timeouts, which are three of the longest, as in etcd.

@@ -12,20 +12,20 @@ use super::withdrawals::{
     AbandonedKeys, CREATED, QueuedKey, compare, is_transient, own_and_holder,
 };
 use super::{CallId, DispatchResult, EtcdClient, responder};
-use crate::host;
-use crate::kv::{Answer, Command, EtcdError, Found, LeaseChange, Outcome, ReadOp, Request};
-use crate::net::{ConnId, Net};
-use crate::node::{Node, Routing};
-use crate::protocol::etcd::queue::{self, QueuePosition};
-use crate::protocol::etcd::requests::{Claim, LeaderKey, requested_bytes};
-use crate::protocol::etcd::{
+use crate::handlers::context::Context;
+use crate::handlers::requests::{Recipient, ReplyTo};
+use raftkv_host as host;
+use raftkv_kv::{Answer, Command, EtcdError, Found, LeaseChange, Outcome, ReadOp, Request};
+use raftkv_net::{ConnId, Net};
+use raftkv_node::{Node, Routing};
+use raftkv_protocol::etcd::queue::{self, QueuePosition};
+use raftkv_protocol::etcd::requests::{Claim, LeaderKey, requested_bytes};
+use raftkv_protocol::etcd::{
     Code, Method, RpcStatus, answers, number_in, put_header, revision_in, status_of, txn_of_delete,
     txn_of_put,
 };
-use crate::raft::Index;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::requests::{Recipient, ReplyTo};
-use crate::util::protobuf::{put_bytes, put_number};
+use raftkv_raft::Index;
+use raftkv_util::protobuf::{put_bytes, put_number};
 use std::time::Instant;
 
 /// The time to live of a lease for a client that brings none, in seconds, as in etcd.

@@ -15,21 +15,21 @@ use super::answers::answer_of;
 use super::pending::PendingCall;
 use super::wire::CallWire;
 use super::{CallId, DispatchResult, Dispatched, EtcdClient, filled_to, responder};
-use crate::kv::etcd::{Halt, Reply, Slice};
-use crate::kv::{
+use crate::admission::memory::{Charge, Total};
+use crate::handlers::context::Context;
+use raftkv_kv::etcd::{Halt, Reply, Slice};
+use raftkv_kv::{
     Answer, AwaitedReply, EtcdError, Failure, FailureCode, Found, LeaseRequest, Outcome, Refusal,
     Request, SHORT_ANSWER_BYTES_MAX, versions_not_counted,
 };
-use crate::net::{ConnId, Net};
-use crate::node::{Node, incomplete, request_bytes};
-use crate::protocol::etcd::{Code, Method, RpcStatus, put_header, status_of, status_of_failure};
-use crate::raft::Index;
-use crate::server::admission::memory::{Charge, Total};
-use crate::server::handlers::context::Context;
+use raftkv_net::{ConnId, Net};
+use raftkv_node::{Node, incomplete, request_bytes};
+use raftkv_protocol::etcd::{Code, Method, RpcStatus, put_header, status_of, status_of_failure};
+use raftkv_raft::Index;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
-/// The work on all long answers per turn ([`crate::kv::Needs`]), some milliseconds.
+/// The work on all long answers per turn ([`raftkv_kv::Needs`]), some milliseconds.
 const LONG_ANSWERS_WORK_PER_TURN: u64 = 4_000_000;
 /// The work on one call before the next one has its turn: at first, and later.
 const FIRST_SLICE_WORK: u64 = 128 * 1024;

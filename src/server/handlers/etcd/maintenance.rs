@@ -2,17 +2,17 @@
 //! some calls have nothing to do.
 
 use super::{CallId, DispatchResult, Dispatched, EtcdClient, hashes};
-use crate::config::parse_host_port;
-use crate::kv::{MemberRequest, Request};
-use crate::net::tls::TlsMode;
-use crate::node::Node;
-use crate::protocol::acl;
-use crate::protocol::etcd::answers::{self, EtcdMember, StatusAnswer};
-use crate::protocol::etcd::requests::{self, AlarmRequest};
-use crate::protocol::etcd::{self, Method, RpcStatus};
-use crate::raft::{Member, NodeId};
-use crate::server::handlers::context::{Context, Question};
-use crate::util::protobuf::put_bytes;
+use crate::handlers::context::{Context, Question};
+use raftkv_config::parse_host_port;
+use raftkv_kv::{MemberRequest, Request};
+use raftkv_net::tls::TlsMode;
+use raftkv_node::Node;
+use raftkv_protocol::acl;
+use raftkv_protocol::etcd::answers::{self, EtcdMember, StatusAnswer};
+use raftkv_protocol::etcd::requests::{self, AlarmRequest};
+use raftkv_protocol::etcd::{self, Method, RpcStatus};
+use raftkv_raft::{Member, NodeId};
+use raftkv_util::protobuf::put_bytes;
 
 /// The version of etcd whose API this is. Clients decide by it what they may ask:
 ///

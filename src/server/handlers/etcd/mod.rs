@@ -41,21 +41,21 @@ mod withdrawals;
 
 use super::context::Context;
 use super::users::Login;
-use crate::host;
-use crate::kv::{Request, User, Users};
-use crate::net::{ConnId, Net};
-use crate::node::{Node, request_bytes};
-use crate::protocol::acl::{self, Credentials};
-use crate::protocol::etcd::{Method, Responder, RpcStatus, timeout};
-use crate::protocol::http2::StreamId;
-use crate::server::admission::memory::{Charge, Total};
-use crate::server::admission::{Owed, Pause, Step};
+use crate::admission::memory::{Charge, Total};
+use crate::admission::{Owed, Pause, Step};
 use call_metrics::CallMeter;
 use gateway::OpenBody;
 use health::HealthCalls;
 use maintenance::MemberUrls;
 use parked::ParkedRequest;
 use pending::PendingCall;
+use raftkv_host as host;
+use raftkv_kv::{Request, User, Users};
+use raftkv_net::{ConnId, Net};
+use raftkv_node::{Node, request_bytes};
+use raftkv_protocol::acl::{self, Credentials};
+use raftkv_protocol::etcd::{Method, Responder, RpcStatus, timeout};
+use raftkv_protocol::http2::StreamId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::net::SocketAddr;
@@ -453,7 +453,7 @@ impl EtcdClient {
         }
         let awaits_changes =
             matches!(method, Method::Watch | Method::Lock | Method::Campaign | Method::Observe);
-        if awaits_changes && context.node.service() == crate::node::Service::Stalled {
+        if awaits_changes && context.node.service() == raftkv_node::Service::Stalled {
             return Err(if method.answers_many() {
                 RpcStatus::CATCHING_UP
             } else {

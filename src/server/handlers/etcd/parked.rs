@@ -5,8 +5,8 @@
 
 use super::pending::PendingCall;
 use super::{CallId, EtcdClient};
-use crate::protocol::http2::RequestHead;
-use crate::server::handlers::context::Context;
+use crate::handlers::context::Context;
+use raftkv_protocol::http2::RequestHead;
 
 pub(super) enum ParkedRequest {
     Head { id: CallId, head: Box<RequestHead>, is_end: bool },

@@ -3,7 +3,7 @@
 use super::locks::Waiter;
 use super::long_answers::LongAnswer;
 use super::snapshots::SnapshotCall;
-use crate::raft::Index;
+use raftkv_raft::Index;
 
 #[derive(Default)]
 pub(super) enum PendingCall {

@@ -2,8 +2,8 @@
 
 use super::wire::{CallWire, GRPC_TYPE};
 use super::{CallId, EtcdClient};
-use crate::protocol::etcd::{JsonStream, RpcStatus};
-use crate::protocol::http1::AfterAnswer;
+use raftkv_protocol::etcd::{JsonStream, RpcStatus};
+use raftkv_protocol::http1::AfterAnswer;
 
 /// A message that is being sent as JSON.
 pub(super) struct JsonPieces {

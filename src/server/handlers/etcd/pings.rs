@@ -3,8 +3,8 @@
 //! packet in each direction. So it waits for a while, unless the client's window is full.
 
 use super::wire::CallWire;
-use crate::net::{ConnId, Net};
-use crate::server::handlers::table::EtcdClients;
+use crate::handlers::table::EtcdClients;
+use raftkv_net::{ConnId, Net};
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 

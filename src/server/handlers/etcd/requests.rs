@@ -4,23 +4,23 @@ use super::answers::answer_of;
 use super::locks::{end_or_change, read_leader};
 use super::long_answers::Wanted;
 use super::{CallId, DispatchResult, Dispatched, EtcdClient, responder};
-use crate::kv::etcd::Profile;
-use crate::kv::{
+use crate::handlers::context::Context;
+use crate::handlers::counts::ClientCounts;
+use crate::handlers::requests::ReplyTo;
+use crate::handlers::users::denials::Asker;
+use crate::handlers::users::{Access, Login, LoginError, NotAllowed};
+use raftkv_kv::etcd::Profile;
+use raftkv_kv::{
     Command, EndedLeases, EtcdTxn, Found, LEASE_TTL_MS_MAX, LeaseChange, LeaseRequest, ReadOp,
     Request, SHORT_ANSWER_BYTES_MAX, Store, User, etcd as store,
 };
-use crate::node::{Node, Routing};
-use crate::protocol::acl::{self, Credentials, Denial};
-use crate::protocol::etcd::requests::{
+use raftkv_node::{Node, Routing};
+use raftkv_protocol::acl::{self, Credentials, Denial};
+use raftkv_protocol::etcd::requests::{
     CompactRequest, LeaseGrant, LeaseTimeToLive, requested_bytes, requested_number,
 };
-use crate::protocol::etcd::{self, Method, RpcStatus, status_of};
-use crate::raft::Index;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::counts::ClientCounts;
-use crate::server::handlers::requests::ReplyTo;
-use crate::server::handlers::users::denials::Asker;
-use crate::server::handlers::users::{Access, Login, LoginError, NotAllowed};
+use raftkv_protocol::etcd::{self, Method, RpcStatus, status_of};
+use raftkv_raft::Index;
 
 /// Milliseconds of a second: etcd counts the time to live of leases in seconds.
 const MS_PER_SECOND: u64 = 1000;
@@ -204,7 +204,7 @@ impl EtcdClient {
             Method::LeaseKeepAlive | Method::LeaseTimeToLive if lease == 0 => {
                 let is_renewal = method == Method::LeaseKeepAlive;
                 let found = if is_renewal { Found::Renewed(vec![0]) } else { Found::Lease(None) };
-                let answer = crate::kv::Answer::Found { found, index: 0, leader: 0 };
+                let answer = raftkv_kv::Answer::Found { found, index: 0, leader: 0 };
                 answer_of(method, 0, answer, context.node, &self.urls).map(Dispatched::Answered)
             }
             _ => {

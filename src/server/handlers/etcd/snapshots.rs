@@ -6,14 +6,14 @@
 use super::EtcdCalls;
 use super::pending::PendingCall;
 use super::{CallId, EtcdClient, RpcStatus};
-use crate::kv::{Answer, BackupPart, BackupRequest, Failure, FailureCode, Request};
-use crate::net::{ConnId, Net};
-use crate::node::Node;
-use crate::protocol::binary::backup::{BackupFile, BackupHeader, SEALED, sealed_bytes};
-use crate::protocol::etcd::answers::put_snapshot;
-use crate::protocol::etcd::{Code, status_of_failure};
-use crate::raft::{Index, Term};
-use crate::server::handlers::context::Context;
+use crate::handlers::context::Context;
+use raftkv_kv::{Answer, BackupPart, BackupRequest, Failure, FailureCode, Request};
+use raftkv_net::{ConnId, Net};
+use raftkv_node::Node;
+use raftkv_protocol::binary::backup::{BackupFile, BackupHeader, SEALED, sealed_bytes};
+use raftkv_protocol::etcd::answers::put_snapshot;
+use raftkv_protocol::etcd::{Code, status_of_failure};
+use raftkv_raft::{Index, Term};
 use std::time::{Duration, Instant};
 
 /// Clients of etcd that fetch a snapshot at the same time.

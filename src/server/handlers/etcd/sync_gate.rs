@@ -5,7 +5,7 @@
 //! from memory, and one synced copy of it is as safe as its disk (`raft/stretch.rs`).
 
 use super::EtcdCalls;
-use crate::net::{ConnId, Net};
+use raftkv_net::{ConnId, Net};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 

@@ -6,9 +6,9 @@
 use super::EtcdCalls;
 use super::uploads::TOO_SLOW;
 use super::{CallId, EtcdCall, EtcdClient};
-use crate::net::{ConnId, Net};
-use crate::protocol::etcd::{Method, RpcStatus};
-use crate::server::admission::Admission;
+use crate::admission::Admission;
+use raftkv_net::{ConnId, Net};
+use raftkv_protocol::etcd::{Method, RpcStatus};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 

@@ -3,11 +3,11 @@
 use super::watch_queue::DEFERRED_ANSWER_BYTES;
 use super::watches::{Wanted, Watch, WatchedKeys};
 use super::{CallId, DispatchResult, Dispatched, EtcdClient};
-use crate::protocol::acl;
-use crate::protocol::etcd::answers::{NO_WATCH, WatchAnswer};
-use crate::protocol::etcd::requests::{WatchCreate, WatchRequest};
-use crate::protocol::etcd::{RpcStatus, status_of_failure};
-use crate::server::handlers::context::Context;
+use crate::handlers::context::Context;
+use raftkv_protocol::acl;
+use raftkv_protocol::etcd::answers::{NO_WATCH, WatchAnswer};
+use raftkv_protocol::etcd::requests::{WatchCreate, WatchRequest};
+use raftkv_protocol::etcd::{RpcStatus, status_of_failure};
 
 /// The memory of a watch besides its keys.
 const WATCH_BYTES: usize = 512;

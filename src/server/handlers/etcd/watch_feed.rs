@@ -5,11 +5,11 @@ use super::watch_response::Piece;
 use super::watch_scan::WORK_PER_TURN;
 use super::watches::{CallPlace, Feed, Outlet};
 use super::{EtcdClient, responder};
-use crate::net::{ConnId, Net};
-use crate::node::Node;
-use crate::protocol::etcd::{Code, RpcStatus};
-use crate::raft::Index;
-use crate::server::admission::Admission;
+use crate::admission::Admission;
+use raftkv_net::{ConnId, Net};
+use raftkv_node::Node;
+use raftkv_protocol::etcd::{Code, RpcStatus};
+use raftkv_raft::Index;
 use std::time::Instant;
 
 /// The watches of a call wait while it has this many unsent bytes. Other calls of the connection go on.

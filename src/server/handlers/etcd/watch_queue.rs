@@ -6,10 +6,10 @@
 use super::watch_response::{LongResponse, Step};
 use super::watch_scan::Span;
 use super::watches::{CallPlace, Feed, WatchPlace, WatchState, Watches, calls_of};
-use crate::kv::{Hold, Store};
-use crate::net::ConnId;
-use crate::protocol::etcd::answers::WatchAnswer;
-use crate::raft::Index;
+use raftkv_kv::{Hold, Store};
+use raftkv_net::ConnId;
+use raftkv_protocol::etcd::answers::WatchAnswer;
+use raftkv_raft::Index;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 

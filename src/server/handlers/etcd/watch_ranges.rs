@@ -1,8 +1,8 @@
 //! What watches want, and an index that finds those that want a key. A lookup costs the logarithm of
 //! their number for each that it finds, so idle watches do not slow down writes.
 
-use crate::kv::etcd::Event;
-use crate::raft::Index;
+use raftkv_kv::etcd::Event;
+use raftkv_raft::Index;
 use std::cmp::Ordering;
 use std::ops::{Bound, ControlFlow};
 use std::rc::Rc;

@@ -6,10 +6,10 @@
 
 use super::watch_ranges::Wanted;
 use super::watch_scan::{LOOK_WORK, MESSAGE_WORK, Span, encode_event};
-use crate::kv::etcd::Event;
-use crate::kv::{ChangeId, Compacted, Store};
-use crate::protocol::etcd::answers::WatchAnswer;
-use crate::protocol::etcd::{Responder, put_header};
+use raftkv_kv::etcd::Event;
+use raftkv_kv::{ChangeId, Compacted, Store};
+use raftkv_protocol::etcd::answers::WatchAnswer;
+use raftkv_protocol::etcd::{Responder, put_header};
 
 /// The most bytes of events in a fragment, as in etcd. A longer event is a fragment by itself.
 const FRAGMENT_BYTES_MAX: usize = 2 * 1024 * 1024;

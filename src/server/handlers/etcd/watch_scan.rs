@@ -6,10 +6,10 @@
 
 use super::watch_ranges::{RangeMap, Wanted};
 use super::watches::WatchPlace;
-use crate::kv::etcd::Event;
-use crate::kv::{ChangeId, Compacted, Store};
-use crate::protocol::etcd::answers::put_event;
-use crate::raft::Index;
+use raftkv_kv::etcd::Event;
+use raftkv_kv::{ChangeId, Compacted, Store};
+use raftkv_protocol::etcd::answers::put_event;
+use raftkv_raft::Index;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 

@@ -4,12 +4,12 @@
 use super::watch_response::Piece;
 use super::watch_scan::{MERGED_EVENTS_BYTES_MAX, WORK_PER_TURN};
 use super::watches::{CallPlace, Feed, Outlet, Watch, WatchPlace, WatchedKeys, Watches};
-use crate::kv::{Blobs, Command, FLOOR_LEVEL, FreeBudget, Machine, WriteOp};
-use crate::net::ConnId;
-use crate::protocol::etcd::queue::parts;
-use crate::protocol::etcd::{Responder, number_in, revision_in, txn_of_put};
-use crate::raft::{Entry, Index, Membership, Payload};
 use proptest::prelude::*;
+use raftkv_kv::{Blobs, Command, FLOOR_LEVEL, FreeBudget, Machine, WriteOp};
+use raftkv_net::ConnId;
+use raftkv_protocol::etcd::queue::parts;
+use raftkv_protocol::etcd::{Responder, number_in, revision_in, txn_of_put};
+use raftkv_raft::{Entry, Index, Membership, Payload};
 use std::collections::BTreeMap;
 use std::time::Instant;
 

@@ -4,9 +4,9 @@
 //! have the outbox of their connection.
 
 use super::CallId;
-use crate::protocol::etcd::{Code, Method, RpcStatus, message_prefix, to_json};
-use crate::protocol::http1::{AfterAnswer, put_chunk, put_json_head};
-use crate::protocol::http2::Http2;
+use raftkv_protocol::etcd::{Code, Method, RpcStatus, message_prefix, to_json};
+use raftkv_protocol::http1::{AfterAnswer, put_chunk, put_json_head};
+use raftkv_protocol::http2::Http2;
 
 pub(super) const GRPC_TYPE: (&str, &str) = ("content-type", "application/grpc");
 

@@ -10,18 +10,18 @@
 //! a log entry, and the entry has a random mark of the call. A key that several calls have written
 //! is also removed once all of them have ended here without the lock ([`AbandonedWrites`]).
 
-use crate::host;
-use crate::kv::{Answer, Command, Envelope, FailureCode, Outcome, Request};
-use crate::net::ConnId;
-use crate::node::{Node, Routing};
-use crate::protocol::etcd::queue::{self, QueueEntry};
-use crate::protocol::etcd::{number_in, txn_of_delete, txn_of_put};
-use crate::raft::Index;
-use crate::server::admission::memory::{Charge, Total};
-use crate::server::handlers::requests::Requests;
-use crate::server::handlers::requests::{Recipient, ReplyTo};
-use crate::server::handlers::users::Login;
-use crate::util::protobuf::{put_bytes, put_message, put_number};
+use crate::admission::memory::{Charge, Total};
+use crate::handlers::requests::Requests;
+use crate::handlers::requests::{Recipient, ReplyTo};
+use crate::handlers::users::Login;
+use raftkv_host as host;
+use raftkv_kv::{Answer, Command, Envelope, FailureCode, Outcome, Request};
+use raftkv_net::ConnId;
+use raftkv_node::{Node, Routing};
+use raftkv_protocol::etcd::queue::{self, QueueEntry};
+use raftkv_protocol::etcd::{number_in, txn_of_delete, txn_of_put};
+use raftkv_raft::Index;
+use raftkv_util::protobuf::{put_bytes, put_message, put_number};
 use slab::Slab;
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -269,7 +269,7 @@ impl Withdrawals {
         requests.submit(node, &mut Login::of_operator(), recipient, request, routing);
     }
 
-    pub(in crate::server::handlers) fn note_answer(
+    pub(in crate::handlers) fn note_answer(
         &mut self,
         id: usize,
         answer: Answer,

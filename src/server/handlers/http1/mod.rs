@@ -4,14 +4,14 @@
 mod data;
 
 use super::context::{Context, Question};
-use crate::kv::User;
-use crate::logging::clean;
-use crate::protocol::acl;
-use crate::protocol::http1::{
+use crate::admission::{Pause, Step};
+use data::{Refusal, Route, Viewer};
+use raftkv_kv::User;
+use raftkv_logging::clean;
+use raftkv_protocol::acl;
+use raftkv_protocol::http1::{
     self, AfterAnswer, HttpRequest, HttpStep, PLAIN_TEXT, Response, Status, put_error, put_refusal,
 };
-use crate::server::admission::{Pause, Step};
-use data::{Refusal, Route, Viewer};
 
 const DATA_IS_OFF: &str =
     "This port shows no data. To allow it, start the node with --http-keys on.";

@@ -4,10 +4,10 @@
 
 use super::clients::ClientInfo;
 use super::{RedisHandler, RedisState};
-use crate::logging::clean;
-use crate::net::{ConnId, SocketUsage};
-use crate::protocol::redis::resp::Version;
-use crate::server::admission::memory::CONNECTION_BYTES;
+use crate::admission::memory::CONNECTION_BYTES;
+use raftkv_logging::clean;
+use raftkv_net::{ConnId, SocketUsage};
+use raftkv_protocol::redis::resp::Version;
 use std::time::Instant;
 
 /// What the line shows besides a [`ClientInfo`]. The default is a client that has and does nothing.

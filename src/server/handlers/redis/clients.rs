@@ -2,16 +2,16 @@
 //! close it. `observe/client_list.rs` shows all clients.
 
 use super::RedisHandler;
-use crate::kv::redis::Db;
-use crate::net::Port;
-use crate::protocol::redis::resp::{self, Version};
-use crate::protocol::redis::{
+use crate::admission::Step;
+use crate::handlers::Handlers;
+use crate::handlers::context::{Context, Question};
+use crate::handlers::users::Login;
+use raftkv_kv::redis::Db;
+use raftkv_net::Port;
+use raftkv_protocol::redis::resp::{self, Version};
+use raftkv_protocol::redis::{
     CLIENT_HELP, Caching, ClientCommand, ClientKind, Clients, Replies, Row,
 };
-use crate::server::admission::Step;
-use crate::server::handlers::Handlers;
-use crate::server::handlers::context::{Context, Question};
-use crate::server::handlers::users::Login;
 use std::fmt::{self, Display, Formatter};
 use std::net::SocketAddr;
 use std::time::Instant;

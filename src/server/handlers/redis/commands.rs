@@ -8,21 +8,21 @@ use super::clients::CommandName;
 use super::pending::Pending;
 use super::subscriptions::ChannelKind::{Ordinary, Shard};
 use super::transactions::effects::Conclusion;
-use crate::kv::following::READ_ONLY_REPLICA;
-use crate::kv::redis::DB_OUT_OF_RANGE;
-use crate::kv::redis::signature::Flag;
-use crate::kv::{Answer, FailureCode, ReadOp, Request};
-use crate::node::{Node, RequestKind, Service};
-use crate::protocol::redis::resp::{self, ARGUMENTS_MAX, TextLimits, TextStep, Version};
-use crate::protocol::redis::{
+use crate::admission::{Pause, Step};
+use crate::handlers::context::{Context, Question};
+use crate::handlers::unauthenticated::UNAUTHENTICATED_REQUEST_BYTES_MAX;
+use crate::handlers::users::{NOT_LOGGED_IN, NotAllowed};
+use raftkv_host::stamp::unix_time;
+use raftkv_kv::following::READ_ONLY_REPLICA;
+use raftkv_kv::redis::DB_OUT_OF_RANGE;
+use raftkv_kv::redis::signature::Flag;
+use raftkv_kv::{Answer, FailureCode, ReadOp, Request};
+use raftkv_node::{Node, RequestKind, Service};
+use raftkv_protocol::redis::resp::{self, ARGUMENTS_MAX, TextLimits, TextStep, Version};
+use raftkv_protocol::redis::{
     self, Action, Call, ClientCommand, Format, Greeting, Local, RaftQuery, Row, Scope, Shape,
     TransactionCommand,
 };
-use crate::server::admission::{Pause, Step};
-use crate::server::handlers::context::{Context, Question};
-use crate::server::handlers::unauthenticated::UNAUTHENTICATED_REQUEST_BYTES_MAX;
-use crate::server::handlers::users::{NOT_LOGGED_IN, NotAllowed};
-use crate::util::stamp::unix_time;
 
 /// A command before it is parsed.
 pub(super) struct Words<'a> {

@@ -1,11 +1,11 @@
 //! `OBJECT FREQ`. The counters of the LFU policies are no part of the state, so the node answers itself.
 
 use super::RedisHandler;
-use crate::kv::redis::Db;
-use crate::node::Node;
-use crate::protocol::redis::resp::{put_error, put_integer, put_null};
-use crate::server::admission::Step;
-use crate::server::handlers::context::Context;
+use crate::admission::Step;
+use crate::handlers::context::Context;
+use raftkv_kv::redis::Db;
+use raftkv_node::Node;
+use raftkv_protocol::redis::resp::{put_error, put_integer, put_null};
 
 /// Redis's counter of a new key. Ours begins at 0, and then rises alike.
 const NEW_KEY_FREQUENCY: u8 = 5;

@@ -9,12 +9,12 @@
 use super::RedisHandler;
 use super::commands::Words;
 use super::subscriptions::pubsub::concerns_log;
-use crate::kv::{FailureCode, following, is_pop};
-use crate::node::{BELOW_FLOOR, Node, Service};
-use crate::protocol::acl::{AclQuery, Credentials};
-use crate::protocol::redis::{Action, Admin, ClientCommand, Local, TransactionCommand};
-use crate::server::admission::{Pause, Step};
-use crate::server::handlers::context::Context;
+use crate::admission::{Pause, Step};
+use crate::handlers::context::Context;
+use raftkv_kv::{FailureCode, following, is_pop};
+use raftkv_node::{BELOW_FLOOR, Node, Service};
+use raftkv_protocol::acl::{AclQuery, Credentials};
+use raftkv_protocol::redis::{Action, Admin, ClientCommand, Local, TransactionCommand};
 use std::time::Instant;
 
 const LOADING: &str = "LOADING this node is catching up with the cluster; nothing was done, \

@@ -8,17 +8,17 @@ use super::RedisHandler;
 use super::clients::CommandName;
 use super::ordinary::RunOf;
 use super::pending::{AnswerContext, Pending};
-use crate::host;
-use crate::kv::collections::Type;
-use crate::kv::redis::PlainReads;
-use crate::kv::{Answer, Failure, FailureCode, LOOK_AHEAD_KEYS, Request, Store};
-use crate::node::{Node, RequestKind};
-use crate::protocol::redis::resp::{PlainGet, Version, leading_command, leading_gets};
-use crate::protocol::redis::resp::{put_bulk, put_null};
-use crate::protocol::redis::{self, Call, Reply, Row};
-use crate::raft::Index;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::requests::Recipient;
+use crate::handlers::context::Context;
+use crate::handlers::requests::Recipient;
+use raftkv_host as host;
+use raftkv_kv::collections::Type;
+use raftkv_kv::redis::PlainReads;
+use raftkv_kv::{Answer, Failure, FailureCode, LOOK_AHEAD_KEYS, Request, Store};
+use raftkv_node::{Node, RequestKind};
+use raftkv_protocol::redis::resp::{PlainGet, Version, leading_command, leading_gets};
+use raftkv_protocol::redis::resp::{put_bulk, put_null};
+use raftkv_protocol::redis::{self, Call, Reply, Row};
+use raftkv_raft::Index;
 use std::time::Duration;
 
 /// A run ends after so many commands, or bytes of replies, so that other connections get their share.

@@ -7,9 +7,9 @@
 use super::RedisHandler;
 use super::indexes::reply_of;
 use super::pending::{AnswerContext, Pending, Progress};
-use crate::kv::{Answer, IndexChange, IndexQuestion, IndexRead, Request};
-use crate::protocol::redis::resp::{Version, error_reply, is_error};
-use crate::protocol::redis::{IndexEdit, Reply};
+use raftkv_kv::{Answer, IndexChange, IndexQuestion, IndexRead, Request};
+use raftkv_protocol::redis::resp::{Version, error_reply, is_error};
+use raftkv_protocol::redis::{IndexEdit, Reply};
 
 /// Asks for the definition that has to be checked next.
 pub(super) fn next_read(edit: &IndexEdit) -> Option<Request> {

@@ -6,21 +6,21 @@
 
 use super::RedisHandler;
 use super::pending::{AnswerContext, Pending, Progress};
-use crate::host;
-use crate::kv::search::set_execution_time;
-use crate::kv::{
+use crate::admission::Step;
+use crate::handlers::context::Context;
+use crate::handlers::users::NotAllowed;
+use crate::handlers::users::denials::Asker;
+use raftkv_host as host;
+use raftkv_kv::{
     Answer, Blobs, DropMark, IndexAnswer, IndexChange, IndexQuestion, IndexRead, KeyAccess,
     Outcome, Request,
 };
-use crate::node::RequestKind;
-use crate::protocol::acl::{self, Denial};
-use crate::protocol::redis::resp::{Version, error_reply, is_error};
-use crate::protocol::redis::{IndexCommand, IndexEdit, Reply, answer_to_resp};
-use crate::raft::Index;
-use crate::server::admission::Step;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::users::NotAllowed;
-use crate::server::handlers::users::denials::Asker;
+use raftkv_node::RequestKind;
+use raftkv_protocol::acl::{self, Denial};
+use raftkv_protocol::redis::resp::{Version, error_reply, is_error};
+use raftkv_protocol::redis::{IndexCommand, IndexEdit, Reply, answer_to_resp};
+use raftkv_raft::Index;
+use raftkv_search::set_execution_time;
 
 const PARTLY_DROPPED: &str = "INDETERMINATE some keys of the index are deleted, and then a step has \
     failed; outcome unknown, send the command again";
@@ -141,7 +141,7 @@ impl RedisHandler {
     fn check_index_user(
         &mut self,
         context: &mut AnswerContext<'_>,
-        denied_key: impl Fn(&crate::kv::User) -> Option<Vec<u8>>,
+        denied_key: impl Fn(&raftkv_kv::User) -> Option<Vec<u8>>,
     ) -> Option<Vec<u8>> {
         let name = context.asked.recipient.command.expect("it is a Redis command").name;
         let (name, subcommand) = name.split_once('|').unwrap_or((name, ""));

@@ -2,8 +2,8 @@
 //! it.
 
 use super::subscriptions::Loss;
-use crate::node::Node;
-use crate::server::handlers::redis::RedisState;
+use crate::handlers::redis::RedisState;
+use raftkv_node::Node;
 
 /// What the store was last told to keep for subscribers. A loaded snapshot does not know it.
 #[derive(Debug, Clone, Copy, Default)]

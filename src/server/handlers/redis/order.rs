@@ -3,17 +3,17 @@
 //!
 //! By default a command waits until the earlier ones are answered, and until this node has applied the
 //! connection's writes. There are two exceptions. Requests to the store, with scripts and messages, wait
-//! only if [`Sequence`](crate::node::Sequence) says so. Commands that concern nothing but their own
+//! only if [`Sequence`](raftkv_node::Sequence) says so. Commands that concern nothing but their own
 //! connection never wait.
 
 use super::RedisHandler;
 use super::pending::Pending;
-use crate::kv::{Answer, Request};
-use crate::node::RequestKind;
-use crate::protocol::redis::{Action, Call, ClientCommand, Local, TransactionCommand};
-use crate::raft::{Index, Raft};
-use crate::server::admission::Pause;
-use crate::server::handlers::context::Context;
+use crate::admission::Pause;
+use crate::handlers::context::Context;
+use raftkv_kv::{Answer, Request};
+use raftkv_node::RequestKind;
+use raftkv_protocol::redis::{Action, Call, ClientCommand, Local, TransactionCommand};
+use raftkv_raft::{Index, Raft};
 
 /// Whether no earlier request can change its reply, and it cannot change the result of one.
 pub(super) fn is_independent(local: &Local) -> bool {

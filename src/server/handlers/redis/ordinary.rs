@@ -6,7 +6,7 @@
 
 use super::RedisHandler;
 use super::clients::ClientInfo;
-use crate::protocol::redis::Replies;
+use raftkv_protocol::redis::Replies;
 
 /// What a run consists of.
 #[derive(Debug, Clone, Copy)]

@@ -18,14 +18,14 @@ use super::streamed_replies::Pieces;
 use super::subscriptions::Name;
 use super::transactions::pending::{PendingExec, PendingWatch};
 use super::{RedisHandler, RedisState};
-use crate::kv::Answer;
-use crate::node::{Node, RequestKind, Submission};
-use crate::protocol::redis::{Formatter, Published, Reply, Setting, Shape, answer_to_resp};
-use crate::raft::Index;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::counts::ClientCounts;
-use crate::server::handlers::requests::{Asked, Recipient, ReplyTo, Requests};
-use crate::server::handlers::users::Access;
+use crate::handlers::context::Context;
+use crate::handlers::counts::ClientCounts;
+use crate::handlers::requests::{Asked, Recipient, ReplyTo, Requests};
+use crate::handlers::users::Access;
+use raftkv_kv::Answer;
+use raftkv_node::{Node, RequestKind, Submission};
+use raftkv_protocol::redis::{Formatter, Published, Reply, Setting, Shape, answer_to_resp};
+use raftkv_raft::Index;
 
 /// What a variant other than [`Pending::Shape`] takes besides its contents.
 const PENDING_BYTES: usize = 64;
@@ -59,7 +59,7 @@ pub enum Pending {
     /// The answer has the reply, and the prefixes that its user must be allowed to read.
     IndexRead,
     DropIndex(Box<Dropping>),
-    EditIndex(Box<crate::protocol::redis::IndexEdit>),
+    EditIndex(Box<raftkv_protocol::redis::IndexEdit>),
     /// A blocking command, which keeps so many bytes. Its state is with the waiters of all connections
     /// ([`super::blocking`]), and its answers go there.
     Blocked {

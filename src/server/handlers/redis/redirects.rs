@@ -2,10 +2,10 @@
 //! Without that, they would keep their slot map, and wait at the old address until the node is back.
 
 use super::{RedisHandler, RedisState};
-use crate::config::parse_host_port;
-use crate::node::Node;
-use crate::protocol::redis::hash_slot;
-use crate::raft::NodeId;
+use raftkv_config::parse_host_port;
+use raftkv_node::Node;
+use raftkv_protocol::redis::hash_slot;
+use raftkv_raft::NodeId;
 
 impl RedisState {
     /// Once a turn while this node stops. `successor`: the other node that leads now.

@@ -6,12 +6,12 @@
 //! read may still be stale. Without a leader it does not wait.
 
 use super::RedisHandler;
-use crate::net::ConnId;
-use crate::node::{Node, Service};
-use crate::raft::Index;
-use crate::server::admission::Step;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::table::RedisClients;
+use crate::admission::Step;
+use crate::handlers::context::Context;
+use crate::handlers::table::RedisClients;
+use raftkv_net::ConnId;
+use raftkv_node::{Node, Service};
+use raftkv_raft::Index;
 
 /// The connections that wait, each with the index that it waits for.
 #[derive(Debug, Default)]

@@ -1,11 +1,11 @@
 //! Replies that need no answer of the node.
 
 use super::RedisHandler;
-use crate::kv::Failure;
-use crate::protocol::redis;
-use crate::protocol::redis::resp::{self, Version};
-use crate::server::admission::Step;
-use crate::server::handlers::context::{Context, Question};
+use crate::admission::Step;
+use crate::handlers::context::{Context, Question};
+use raftkv_kv::Failure;
+use raftkv_protocol::redis;
+use raftkv_protocol::redis::resp::{self, Version};
 
 impl Context<'_> {
     /// Answers a Redis client at once, after its earlier commands.
@@ -52,7 +52,7 @@ impl Context<'_> {
 
     /// Answers with a failure, in the words that Redis clients expect of the store.
     pub fn say_failed(&mut self, client: &mut RedisHandler, failure: Failure) -> Step {
-        let answer = crate::kv::Answer::Failed(failure);
+        let answer = raftkv_kv::Answer::Failed(failure);
         self.say(client, |out, _| redis::answer_to_resp(&answer, redis::Reply::default(), out))
     }
 

@@ -3,24 +3,24 @@
 
 use super::pending::Pending;
 use super::{FileSaves, RedisHandler, RedisState};
-use crate::config::Config;
-use crate::kv::redis::USUAL_DATABASES;
-use crate::kv::{ClusterSetting, Override, Request, SettingChange};
-use crate::node::{AppendFsync, LfuSettings, Node, RequestKind, store_share};
-use crate::protocol::acl::short_password_warning;
-use crate::protocol::redis::known_settings::{self, is_secret};
-use crate::protocol::redis::resp::{Version, put_array, put_bulk};
-use crate::protocol::redis::stock_settings::is_stock_line;
-use crate::protocol::redis::{
+use crate::admission::Step;
+use crate::handlers::context::{Context, Question};
+use crate::handlers::counts::ClientCounts;
+use crate::handlers::users::Access;
+use crate::handlers::{Handler, Handlers};
+use log::warn;
+use raftkv_config::Config;
+use raftkv_kv::redis::USUAL_DATABASES;
+use raftkv_kv::{ClusterSetting, Override, Request, SettingChange};
+use raftkv_node::{AppendFsync, LfuSettings, Node, RequestKind, store_share};
+use raftkv_protocol::acl::short_password_warning;
+use raftkv_protocol::redis::known_settings::{self, is_secret};
+use raftkv_protocol::redis::resp::{Version, put_array, put_bulk};
+use raftkv_protocol::redis::stock_settings::is_stock_line;
+use raftkv_protocol::redis::{
     ConfigQuery, DisabledCommands, Notifications, PasswordChange, Setting, Shape,
 };
-use crate::raft::number;
-use crate::server::admission::Step;
-use crate::server::handlers::context::{Context, Question};
-use crate::server::handlers::counts::ClientCounts;
-use crate::server::handlers::users::Access;
-use crate::server::handlers::{Handler, Handlers};
-use log::warn;
+use raftkv_raft::number;
 use std::cell::Cell;
 use std::time::Duration;
 

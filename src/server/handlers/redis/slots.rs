@@ -7,8 +7,8 @@
 
 use super::blocking::WaiterId;
 use super::pending::Pending;
-use crate::protocol::redis::Shape;
-use crate::server::admission::memory::{Charge, Total};
+use crate::admission::memory::{Charge, Total};
+use raftkv_protocol::redis::Shape;
 use std::collections::VecDeque;
 
 /// What a waiting reply takes besides its bytes.

@@ -8,17 +8,17 @@
 
 use super::RedisHandler;
 use super::clients::ClientInfo;
-use crate::host;
-use crate::protocol::binary::message::SlowEntry;
-use crate::protocol::redis::resp::{leading_command, put_array, put_bulk, put_integer, put_simple};
-use crate::protocol::redis::{BlockingCommand, Call, Flag, Setting, SlowLogQuery};
-use crate::server::admission::Step;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::counts::ClientCounts;
-use crate::server::handlers::requests::{Recipient, ReplyTo};
-use crate::server::handlers::table::RedisClients;
-use crate::util::sorting;
-use crate::util::stamp::unix_time;
+use crate::admission::Step;
+use crate::handlers::context::Context;
+use crate::handlers::counts::ClientCounts;
+use crate::handlers::requests::{Recipient, ReplyTo};
+use crate::handlers::table::RedisClients;
+use raftkv_host as host;
+use raftkv_host::stamp::unix_time;
+use raftkv_protocol::binary::message::SlowEntry;
+use raftkv_protocol::redis::resp::{leading_command, put_array, put_bulk, put_integer, put_simple};
+use raftkv_protocol::redis::{BlockingCommand, Call, Flag, Setting, SlowLogQuery};
+use raftkv_util::sorting;
 use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::net::SocketAddr;

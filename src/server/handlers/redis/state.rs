@@ -12,13 +12,13 @@ use super::subscriptions::{Outbound, PubSub};
 use super::surveys::Surveys;
 use super::surveys::ledger::Ledger;
 use super::tracking::Tracking;
-use crate::config::Config;
-use crate::net::{ConnId, Net, Port};
-use crate::node::Node;
-use crate::protocol::redis::Notifications;
-use crate::script::Scripts;
-use crate::server::admission::memory::Total;
-use crate::server::handlers::table::RedisClients;
+use crate::admission::memory::Total;
+use crate::handlers::table::RedisClients;
+use raftkv_config::Config;
+use raftkv_net::{ConnId, Net, Port};
+use raftkv_node::Node;
+use raftkv_protocol::redis::Notifications;
+use raftkv_script::Scripts;
 use std::time::{Duration, Instant};
 
 pub struct RedisState {
@@ -30,10 +30,10 @@ pub struct RedisState {
     pub(super) successor: Option<String>,
     /// When the node began to listen.
     pub(super) opened_at: std::time::Instant,
-    pub(in crate::server::handlers) pubsub: PubSub,
+    pub(in crate::handlers) pubsub: PubSub,
     pub(super) notifications_of_flag: Notifications,
     /// Those of the state, as of the end of the last turn.
-    pub logged_settings: crate::kv::Settings,
+    pub logged_settings: raftkv_kv::Settings,
     pub(super) listening: Listening,
     /// `--direct-messages`.
     pub has_direct_messages: bool,
@@ -69,14 +69,14 @@ impl RedisState {
             held_pops: HeldPops::new(),
             is_closed: false,
             successor: None,
-            opened_at: crate::host::now(),
+            opened_at: raftkv_host::now(),
             pubsub: PubSub::new(kept, config.request_timeout),
             notifications_of_flag: config.notify_keyspace_events,
             logged_settings: Default::default(),
             listening: Listening::default(),
             has_direct_messages: false,
             slow_log: SlowLog::default(),
-            surveys: Surveys::new(config, kept, crate::host::now()),
+            surveys: Surveys::new(config, kept, raftkv_host::now()),
             ledger: Ledger::new(config.number),
             tracking: Tracking::new(kept),
             oversight: Oversight::new(config.audit.is_some()),

@@ -7,11 +7,11 @@
 
 use super::attempt::Attempt;
 use super::{Messages, RunnerContext, ScriptRunner, due_keys, is_unapplied, must_see_applied_log};
-use crate::host;
-use crate::node::{Node, ScriptSite};
-use crate::protocol::binary::scripts::{Call, Notes};
-use crate::raft::{Index, Position};
-use crate::script::Script;
+use raftkv_host as host;
+use raftkv_node::{Node, ScriptSite};
+use raftkv_protocol::binary::scripts::{Call, Notes};
+use raftkv_raft::{Index, Position};
+use raftkv_script::Script;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 

@@ -4,30 +4,30 @@ use super::UNAPPLIED_KEYS_MAX;
 use super::libraries::reset_libraries_of;
 use super::notes::{NodeAnswers, NodeQuestion, ReadKeys};
 use super::transaction;
-use crate::kv::redis::{Db, RedisOp, Writing};
-use crate::kv::{
+use crate::admission::allocator::purge;
+use crate::admission::resident::ResidentMeter;
+use crate::handlers::redis::admin::{Monitors, put_monitor_line};
+use crate::handlers::redis::commands::sure_replicas;
+use crate::handlers::redis::subscriptions::ChannelKind;
+use crate::handlers::redis::subscriptions::PubSub;
+use crate::handlers::users::leases::lease_error;
+use crate::handlers::users::{Login, NotAllowed};
+use raftkv_kv::redis::{Db, RedisOp, Writing};
+use raftkv_kv::{
     BUFFER_BYTES_MIN, Command, Found, Functions, Held, Holder, Marks, Outcome, Request, RequestId,
     SESSION_VALUE_BYTES_MAX, StepBuffer, StepOutcome, Store, TimedOp, Transaction, Users,
     WatchedBuffer, WriteOp, marks_of_schedule,
 };
-use crate::node::Node;
-use crate::protocol::acl::{self, LeaseUse};
-use crate::protocol::binary::scripts::{Body, Call, Eval, Notes, WantedNotes};
-use crate::protocol::redis::resp::{Version, error_reply};
-use crate::protocol::redis::{self, DisabledCommands, Local, Published};
-use crate::raft::Bytes;
-use crate::script::{
+use raftkv_node::Node;
+use raftkv_protocol::acl::{self, LeaseUse};
+use raftkv_protocol::binary::scripts::{Body, Call, Eval, Notes, WantedNotes};
+use raftkv_protocol::redis::resp::{Version, error_reply};
+use raftkv_protocol::redis::{self, DisabledCommands, Local, Published};
+use raftkv_raft::Bytes;
+use raftkv_script::{
     Arguments, CallHost, Effects, KnownKeys, ProcessMemory, Pulse, Scratch, Script, ScriptHold,
     Scripts, Seen, Setting, UNKNOWN_COMMAND, Unapplied, convert_reply,
 };
-use crate::server::admission::allocator::purge;
-use crate::server::admission::resident::ResidentMeter;
-use crate::server::handlers::redis::admin::{Monitors, put_monitor_line};
-use crate::server::handlers::redis::commands::sure_replicas;
-use crate::server::handlers::redis::subscriptions::ChannelKind;
-use crate::server::handlers::redis::subscriptions::PubSub;
-use crate::server::handlers::users::leases::lease_error;
-use crate::server::handlers::users::{Login, NotAllowed};
 use std::rc::Rc;
 use std::time::Duration;
 

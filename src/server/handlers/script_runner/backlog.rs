@@ -2,8 +2,8 @@
 //! the clients of each node. So one pipeline keeps no other client waiting.
 
 use super::{Job, ScriptRunner};
-use crate::node::{RequestSource, ScriptSite};
-use crate::util::sorting;
+use raftkv_node::{RequestSource, ScriptSite};
+use raftkv_util::sorting;
 use std::collections::BTreeMap;
 use std::time::Instant;
 

@@ -3,9 +3,9 @@
 //! If it ends within them, the leader keeps its result, and installs that when it applies the entry.
 
 use super::ScriptRunner;
-use crate::kv::{Command, EntryMoment};
-use crate::node::{Builder, BuilderSize, Node};
-use crate::script::{Effects, Pulse};
+use raftkv_kv::{Command, EntryMoment};
+use raftkv_node::{Builder, BuilderSize, Node};
+use raftkv_script::{Effects, Pulse};
 
 impl ScriptRunner {
     pub fn try_builder(&mut self, builder: Builder, node: &mut Node, pulse: Pulse<'_>) {

@@ -1,10 +1,10 @@
 //! A library of functions keeps its variables between calls, outside of the log. They must show neither
 //! a run that does not count, nor an entry that is not committed.
 
-use crate::protocol::binary::scripts::{Body, Call, Eval, Part};
-use crate::protocol::redis::FUNCTION_PREFIX;
-use crate::raft::Index;
-use crate::script::Scripts;
+use raftkv_protocol::binary::scripts::{Body, Call, Eval, Part};
+use raftkv_protocol::redis::FUNCTION_PREFIX;
+use raftkv_raft::Index;
+use raftkv_script::Scripts;
 use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]

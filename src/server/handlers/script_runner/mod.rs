@@ -26,29 +26,29 @@ mod replay;
 mod transaction;
 mod turn;
 
-use crate::config::Config;
-use crate::host;
-use crate::kv::{
-    Answer, Cause, Failure, FailureCode, Found, Outcome, ReadOp, Request, STEPS_MAX, Store,
-    UsedKey, WATCHED_KEYS_MAX,
-};
-use crate::node::{
-    DueKeys, FORWARDED_OUTCOME_BYTES_MAX, LEFT_OUT, Node, RequestSource, ScriptRequest, ScriptSite,
-    Ticket,
-};
-use crate::protocol::binary::scripts::{Body, Call, UNKNOWN_SCRIPT, to_outcome};
-use crate::protocol::redis::DisabledCommands;
-use crate::protocol::redis::{Published, Reply, Scope, answer_to_resp};
-use crate::raft::{Index, NodeId, Term, number};
-use crate::script::{Effects, PULSE_EVERY, Pulse, Script, Scripts, Seen, Unapplied};
-use crate::server::admission::Admission;
-use crate::server::handlers::redis::admin::Monitors;
-use crate::server::handlers::redis::subscriptions::PubSub;
-use crate::util::stamp::unix_time;
+use crate::admission::Admission;
+use crate::handlers::redis::admin::Monitors;
+use crate::handlers::redis::subscriptions::PubSub;
 use attempt::{Attempt, AttemptId, ReplyForm, ScriptEnd, Site, empty_command, remembered_attempt};
 use backlog::Backlog;
 use libraries::{LibraryVariables, reset_libraries_of};
 use notes::{NodeAnswers, NodeQuestion};
+use raftkv_config::Config;
+use raftkv_host as host;
+use raftkv_host::stamp::unix_time;
+use raftkv_kv::{
+    Answer, Cause, Failure, FailureCode, Found, Outcome, ReadOp, Request, STEPS_MAX, Store,
+    UsedKey, WATCHED_KEYS_MAX,
+};
+use raftkv_node::{
+    DueKeys, FORWARDED_OUTCOME_BYTES_MAX, LEFT_OUT, Node, RequestSource, ScriptRequest, ScriptSite,
+    Ticket,
+};
+use raftkv_protocol::binary::scripts::{Body, Call, UNKNOWN_SCRIPT, to_outcome};
+use raftkv_protocol::redis::DisabledCommands;
+use raftkv_protocol::redis::{Published, Reply, Scope, answer_to_resp};
+use raftkv_raft::{Index, NodeId, Term, number};
+use raftkv_script::{Effects, PULSE_EVERY, Pulse, Script, Scripts, Seen, Unapplied};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -173,7 +173,7 @@ impl ScriptRunner {
 
     /// `--script-timeout`, unless `CONFIG SET` has allowed more.
     pub fn time_max(&self, node: &Node) -> Duration {
-        let configured = node.configured(crate::kv::ClusterSetting::ScriptTime).unwrap_or(0);
+        let configured = node.configured(raftkv_kv::ClusterSetting::ScriptTime).unwrap_or(0);
         self.time_max.max(Duration::from_millis(configured))
     }
 

@@ -4,11 +4,11 @@
 //! A running script sees only the node and the store. So a run that asks `INFO` does not count. The
 //! server answers between two runs, and the next run finds that answer.
 
-use crate::kv::redis::Db;
-use crate::protocol::binary::scripts::KeyRead;
-use crate::protocol::redis::Local;
-use crate::protocol::redis::resp::{Version, error_reply};
-use crate::script::Seen;
+use raftkv_kv::redis::Db;
+use raftkv_protocol::binary::scripts::KeyRead;
+use raftkv_protocol::redis::Local;
+use raftkv_protocol::redis::resp::{Version, error_reply};
+use raftkv_script::Seen;
 use std::collections::BTreeMap;
 
 /// Each different question costs a run of its script.

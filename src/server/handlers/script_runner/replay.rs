@@ -2,11 +2,11 @@
 
 use super::attempt::{UNAPPLIED_BYTES_MAX, process_memory};
 use super::{ScriptRunner, UNAPPLIED_KEYS_MAX};
-use crate::kv::redis::Bounds;
-use crate::kv::{Command, EntryMoment, Envelope, Held, Stamp, WriteOp};
-use crate::node::Node;
-use crate::raft::Index;
-use crate::script::{
+use raftkv_kv::redis::Bounds;
+use raftkv_kv::{Command, EntryMoment, Envelope, Held, Stamp, WriteOp};
+use raftkv_node::Node;
+use raftkv_raft::Index;
+use raftkv_script::{
     CERTAIN_BYTES, Effects, KnownKeys, Pulse, Scratch, Seen, Setting, written_key,
 };
 

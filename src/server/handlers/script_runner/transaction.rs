@@ -2,14 +2,14 @@
 //! their effects become one entry.
 
 use super::attempt::{find_script, run_script};
-use crate::kv::redis::Db;
-use crate::kv::{Found, Outcome, StepOutcome, TransactionStep};
-use crate::protocol::binary::scripts::Part;
-use crate::protocol::redis::resp::Version;
-use crate::raft::Index;
-use crate::script::{CallHost, Scratch, Script, Scripts};
-use crate::util::codec::Reader;
-use crate::util::vec_map::VecMap;
+use raftkv_kv::redis::Db;
+use raftkv_kv::{Found, Outcome, StepOutcome, TransactionStep};
+use raftkv_protocol::binary::scripts::Part;
+use raftkv_protocol::redis::resp::Version;
+use raftkv_raft::Index;
+use raftkv_script::{CallHost, Scratch, Script, Scripts};
+use raftkv_util::codec::Reader;
+use raftkv_util::vec_map::VecMap;
 use std::rc::Rc;
 
 const TOO_LONG: &str =

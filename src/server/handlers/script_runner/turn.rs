@@ -2,14 +2,14 @@
 
 use super::at_once::EarlyRun;
 use super::{RunnerContext, ScriptRunner};
-use crate::kv::Answer;
-use crate::node::{Node, Ticket};
-use crate::protocol::binary::scripts::Call;
-use crate::raft::NodeId;
-use crate::script::{Loading, Pulse, Script};
-use crate::server::admission::Admission;
-use crate::server::handlers::Handlers;
-use crate::server::handlers::redis::RedisState;
+use crate::admission::Admission;
+use crate::handlers::Handlers;
+use crate::handlers::redis::RedisState;
+use raftkv_kv::Answer;
+use raftkv_node::{Node, Ticket};
+use raftkv_protocol::binary::scripts::Call;
+use raftkv_raft::NodeId;
+use raftkv_script::{Loading, Pulse, Script};
 use std::rc::Rc;
 use std::time::Instant;
 

@@ -3,13 +3,13 @@
 
 use super::SentinelClient;
 use super::commands::{SentinelReply, not_at_sentinel};
-use crate::kv::DEFAULT_USER;
-use crate::net::ConnId;
-use crate::protocol::redis::resp;
-use crate::protocol::redis::{CLIENT_HELP, Call, ClientCommand, Clients, Replies};
-use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::client_line::ClientActivity;
-use crate::util::sorting;
+use crate::handlers::context::Context;
+use crate::handlers::redis::client_line::ClientActivity;
+use raftkv_kv::DEFAULT_USER;
+use raftkv_net::ConnId;
+use raftkv_protocol::redis::resp;
+use raftkv_protocol::redis::{CLIENT_HELP, Call, ClientCommand, Clients, Replies};
+use raftkv_util::sorting;
 
 impl SentinelClient {
     pub(super) fn client_command(

@@ -2,17 +2,17 @@
 //! here.
 
 use super::SentinelClient;
-use crate::kv::{DEFAULT_USER, glob};
-use crate::protocol::acl::{AclQuery, Credentials};
-use crate::protocol::redis::resp::{self, Version};
-use crate::protocol::redis::{
+use crate::admission::{Pause, Step};
+use crate::handlers::context::{Context, Question};
+use crate::handlers::redis::clients::CommandName;
+use crate::handlers::redis::commands::HELLO_WITHOUT_LOGIN;
+use crate::handlers::users::{NO_PASSWORD, NOT_LOGGED_IN, WRONG_PASSWORD};
+use raftkv_kv::{DEFAULT_USER, glob};
+use raftkv_protocol::acl::{AclQuery, Credentials};
+use raftkv_protocol::redis::resp::{self, Version};
+use raftkv_protocol::redis::{
     self, Action, AllowedCommands, Call, CommandQuery, Flag, Greeting, Local, Row, Subscribe,
 };
-use crate::server::admission::{Pause, Step};
-use crate::server::handlers::context::{Context, Question};
-use crate::server::handlers::redis::clients::CommandName;
-use crate::server::handlers::redis::commands::HELLO_WITHOUT_LOGIN;
-use crate::server::handlers::users::{NO_PASSWORD, NOT_LOGGED_IN, WRONG_PASSWORD};
 
 /// Those of Redis's sentinel, without `SHUTDOWN`, which would stop the node with its data.
 const COMMANDS: [&str; 15] = [

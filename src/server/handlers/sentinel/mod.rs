@@ -26,11 +26,11 @@ use super::redis::clients::ClientInfo;
 use super::unauthenticated::{UNAUTHENTICATED_HELD_BYTES_MAX, UNAUTHENTICATED_REQUEST_BYTES_MAX};
 use super::users::NOT_LOGGED_IN;
 use super::{Handler, Handlers};
-use crate::net::ConnId;
-use crate::protocol::redis::resp::{self, ARGUMENTS_MAX, TextLimits, TextStep};
-use crate::protocol::sniff::{Sniffed, sniff};
-use crate::server::admission::memory::Charge;
-use crate::server::admission::{Owed, Pause, Step};
+use crate::admission::memory::Charge;
+use crate::admission::{Owed, Pause, Step};
+use raftkv_net::ConnId;
+use raftkv_protocol::redis::resp::{self, ARGUMENTS_MAX, TextLimits, TextStep};
+use raftkv_protocol::sniff::{Sniffed, sniff};
 use subscriptions::EventSubscriptions;
 
 /// No command of a sentinel is long, so the limit stays the same after a login.

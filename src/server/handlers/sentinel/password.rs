@@ -1,11 +1,11 @@
 //! `--sentinel-requirepass`. As a sentinel's password in Redis, it belongs to one process, and is not
 //! replicated. So it also works without a leader, when clients need the sentinel most.
 
-use crate::config::{Password, RedisPorts};
-use crate::kv::{DEFAULT_USER, PasswordHash};
-use crate::protocol::acl::{Credentials, PASSWORD_CHARS_MIN};
-use crate::util::watched_files::WatchedFiles;
 use log::{info, warn};
+use raftkv_config::{Password, RedisPorts};
+use raftkv_host::watched_files::WatchedFiles;
+use raftkv_kv::{DEFAULT_USER, PasswordHash};
+use raftkv_protocol::acl::{Credentials, PASSWORD_CHARS_MIN};
 use std::time::Instant;
 
 #[derive(Default)]

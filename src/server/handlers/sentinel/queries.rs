@@ -3,11 +3,11 @@
 //! Raft elects the leader and knows the members, so nothing here reconfigures a sentinel. Nor does a
 //! client without the password of the data get to move the leader.
 
-use crate::kv::glob;
-use crate::kv::redis::args::{SHOWN_BYTES_MAX, start_of, wrong_number};
-use crate::protocol::redis::resp::{self, Version};
-use crate::protocol::redis::{CHANNEL_BYTES_MAX, SentinelQuery};
-use crate::server::handlers::context::{Context, Question};
+use crate::handlers::context::{Context, Question};
+use raftkv_kv::glob;
+use raftkv_kv::redis::args::{SHOWN_BYTES_MAX, start_of, wrong_number};
+use raftkv_protocol::redis::resp::{self, Version};
+use raftkv_protocol::redis::{CHANNEL_BYTES_MAX, SentinelQuery};
 
 const HELP: &[&str] = &[
     "SENTINEL <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",

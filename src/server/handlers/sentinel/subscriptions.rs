@@ -1,12 +1,12 @@
 //! Subscriptions to a sentinel's events. A client may name any channel, but only the events of this node
 //! are ever delivered: messages of clients and keyspace notifications never come here.
 
-use crate::kv::glob;
-use crate::net::Net;
-use crate::protocol::redis::resp::{self, Version};
-use crate::protocol::redis::{CHANNEL_BYTES_MAX, Subscribe};
-use crate::server::handlers::{Handler, HandlerTable};
-use crate::util::sorting;
+use crate::handlers::{Handler, HandlerTable};
+use raftkv_kv::glob;
+use raftkv_net::Net;
+use raftkv_protocol::redis::resp::{self, Version};
+use raftkv_protocol::redis::{CHANNEL_BYTES_MAX, Subscribe};
+use raftkv_util::sorting;
 use std::collections::BTreeSet;
 
 /// Channels of one client. A sentinel of Redis has about fifty kinds of events.

@@ -2,17 +2,17 @@
 //! has names of keys, and no values and no passwords.
 //!
 //! A line never waits. One that cannot be written at once is dropped, and the next one is preceded by
-//! the count ([`crate::logging`]).
+//! the count ([`raftkv_logging`]).
 
 use super::Access;
-use crate::config::Config;
-use crate::logging::{self, Lines, Stream};
-use crate::protocol::acl::Audited;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::users::denials::Asker;
-use crate::util::json::Object;
-use crate::util::private_files;
-use crate::util::stamp::unix_ms;
+use crate::handlers::context::Context;
+use crate::handlers::users::denials::Asker;
+use raftkv_config::Config;
+use raftkv_host::private_files;
+use raftkv_host::stamp::unix_ms;
+use raftkv_logging::{self as logging, Lines, Stream};
+use raftkv_protocol::acl::Audited;
+use raftkv_util::json::Object;
 use std::fs::File;
 use std::io;
 use std::net::SocketAddr;

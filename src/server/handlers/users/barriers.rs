@@ -5,14 +5,14 @@
 //! A Redis client's barrier has a place among its replies, so `redis/gate.rs` sends that one.
 
 use super::Login;
-use crate::kv::{Answer, Request};
-use crate::net::ConnId;
-use crate::node::Routing;
-use crate::protocol::acl::Credentials;
-use crate::raft::Index;
-use crate::server::admission::{Pause, Step};
-use crate::server::handlers::context::Context;
-use crate::server::handlers::requests::ReplyTo;
+use crate::admission::{Pause, Step};
+use crate::handlers::context::Context;
+use crate::handlers::requests::ReplyTo;
+use raftkv_kv::{Answer, Request};
+use raftkv_net::ConnId;
+use raftkv_node::Routing;
+use raftkv_protocol::acl::Credentials;
+use raftkv_raft::Index;
 use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,19 +2,19 @@
 //! nobody floods it.
 
 use super::Access;
-use crate::kv::DEFAULT_USER;
-use crate::logging::clean;
-use crate::net::ConnId;
-use crate::protocol::acl::Denial;
-use crate::protocol::redis::resp::{
+use crate::handlers::context::Context;
+use crate::handlers::counts::ClientCounts;
+use crate::handlers::redis::client_line::ClientActivity;
+use crate::handlers::redis::clients::ClientInfo;
+use log::warn;
+use raftkv_host::stamp::unix_ms;
+use raftkv_kv::DEFAULT_USER;
+use raftkv_logging::clean;
+use raftkv_net::ConnId;
+use raftkv_protocol::acl::Denial;
+use raftkv_protocol::redis::resp::{
     Version, put_array, put_bulk, put_fraction, put_integer, put_map,
 };
-use crate::server::handlers::context::Context;
-use crate::server::handlers::counts::ClientCounts;
-use crate::server::handlers::redis::client_line::ClientActivity;
-use crate::server::handlers::redis::clients::ClientInfo;
-use crate::util::stamp::unix_ms;
-use log::warn;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

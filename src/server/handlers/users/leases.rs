@@ -6,13 +6,13 @@
 
 use super::Login;
 use super::denials::Asker;
-use crate::kv::{Answer, Failure, FailureCode, Request};
-use crate::net::Net;
-use crate::node::{Node, Routing, Ticket};
-use crate::protocol::acl::{Denial, LeaseUse};
-use crate::raft::Index;
-use crate::server::handlers::Handlers;
-use crate::server::handlers::requests::ReplyTo;
+use crate::handlers::Handlers;
+use crate::handlers::requests::ReplyTo;
+use raftkv_kv::{Answer, Failure, FailureCode, Request};
+use raftkv_net::Net;
+use raftkv_node::{Node, Routing, Ticket};
+use raftkv_protocol::acl::{Denial, LeaseUse};
+use raftkv_raft::Index;
 
 /// The work of comparing one key with a user's rules, in the unit of `kv/costs/work.rs`.
 const KEY_CHECK_WORK: u64 = 128;

@@ -15,13 +15,13 @@ mod tried_password;
 use super::context::Context;
 use super::redis::RedisHandler;
 use super::redis::clients::CommandName;
-use crate::kv::{DEFAULT_USER, Grant, User, Users};
-use crate::node::{Node, Service};
-use crate::protocol::acl::{self, Credentials, Denial};
-use crate::protocol::binary::scripts::Caller;
-use crate::protocol::redis::{CLUSTER_MODE_IS_OFF, Call, Flag, unknown_command};
-use crate::raft::Index;
-use crate::server::admission::Step;
+use crate::admission::Step;
+use raftkv_kv::{DEFAULT_USER, Grant, User, Users};
+use raftkv_node::{Node, Service};
+use raftkv_protocol::acl::{self, Credentials, Denial};
+use raftkv_protocol::binary::scripts::Caller;
+use raftkv_protocol::redis::{CLUSTER_MODE_IS_OFF, Call, Flag, unknown_command};
+use raftkv_raft::Index;
 
 /// What this node remembers of its users' doings.
 #[derive(Default)]
@@ -30,7 +30,7 @@ pub struct Access {
     /// `None`: nobody wants one.
     audit: Option<audit_trail::AuditTrail>,
     /// The version of the users that open connections were checked against.
-    users_version: crate::raft::Index,
+    users_version: raftkv_raft::Index,
     /// The node had caught up with the cluster at that check.
     has_caught_up: bool,
     pub(crate) barriers: barriers::UserBarriers,
@@ -422,8 +422,8 @@ impl RedisHandler {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{Command, Machine, UsersChange};
-    use crate::raft::{Entry, Payload};
+    use raftkv_kv::{Command, Machine, UsersChange};
+    use raftkv_raft::{Entry, Payload};
 
     /// So nobody locks himself out who makes his own user first.
     #[test]

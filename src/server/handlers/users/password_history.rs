@@ -12,9 +12,9 @@
 //!
 //! Version 0.5.0 needs the last line, and lists earlier passwords there.
 
-use crate::kv::{PasswordHash, Rule, hex};
-use crate::util::private_files;
 use log::warn;
+use raftkv_host::private_files;
+use raftkv_kv::{PasswordHash, Rule, hex};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write};

@@ -2,7 +2,7 @@
 //! many on one connection. Others are held until the node releases them, as during `CLIENT PAUSE`
 //! or its start.
 
-use crate::net::ConnId;
+use raftkv_net::ConnId;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 

@@ -1,14 +1,14 @@
 //! `ACL`, as far as this node answers it from its own state.
 
-use crate::host;
-use crate::kv::hex;
-use crate::kv::redis::Db;
-use crate::protocol::acl::{self, ACL_HELP, AclQuery, LeaseUse};
-use crate::protocol::redis::resp;
-use crate::protocol::redis::{self, Action, Call, Scope};
-use crate::server::admission::Step;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::RedisHandler;
+use crate::admission::Step;
+use crate::handlers::context::Context;
+use crate::handlers::redis::RedisHandler;
+use raftkv_host as host;
+use raftkv_kv::hex;
+use raftkv_kv::redis::Db;
+use raftkv_protocol::acl::{self, ACL_HELP, AclQuery, LeaseUse};
+use raftkv_protocol::redis::resp;
+use raftkv_protocol::redis::{self, Action, Call, Scope};
 
 impl RedisHandler {
     pub fn answer_acl(&mut self, context: &mut Context<'_>, query: AclQuery) -> Step {

@@ -9,18 +9,18 @@
 use super::Login;
 use super::password_history::PasswordHistory;
 use super::tried_password::{TriedPassword, passwords_of};
-use crate::config::{Config, Password};
-use crate::kv::{Answer, DEFAULT_USER, PasswordHash, User};
-use crate::net::ConnId;
-use crate::node::{Node, Routing, Service, Standing};
-use crate::protocol::acl::{require_passwords, short_password_warning};
-use crate::raft::Index;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::requests::Requests;
-use crate::server::handlers::requests::{Recipient, ReplyTo};
-use crate::server::handlers::users::Access;
-use crate::util::watched_files::WatchedFiles;
+use crate::handlers::context::Context;
+use crate::handlers::requests::Requests;
+use crate::handlers::requests::{Recipient, ReplyTo};
+use crate::handlers::users::Access;
 use log::{info, warn};
+use raftkv_config::{Config, Password};
+use raftkv_host::watched_files::WatchedFiles;
+use raftkv_kv::{Answer, DEFAULT_USER, PasswordHash, User};
+use raftkv_net::ConnId;
+use raftkv_node::{Node, Routing, Service, Standing};
+use raftkv_protocol::acl::{require_passwords, short_password_warning};
+use raftkv_raft::Index;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -248,7 +248,7 @@ impl Access {
         self.penalties.release().into_iter().collect()
     }
 
-    pub(in crate::server::handlers) fn required_password_answered(
+    pub(in crate::handlers) fn required_password_answered(
         &mut self,
         answer: &Answer,
         asked_at: Instant,

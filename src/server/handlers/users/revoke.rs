@@ -2,11 +2,11 @@
 //! client that gets messages without asking would go on getting them. So its connection is closed if it
 //! could not begin that again. Redis does the same, and also closes the connections of deleted users.
 
-use crate::kv::User;
-use crate::node::{Node, Service};
-use crate::protocol::acl;
-use crate::protocol::redis::Call;
-use crate::server::handlers::{Handler, Handlers};
+use crate::handlers::{Handler, Handlers};
+use raftkv_kv::User;
+use raftkv_node::{Node, Service};
+use raftkv_protocol::acl;
+use raftkv_protocol::redis::Call;
 
 const NO_LONGER: &str = "its user may no longer do what it does";
 
@@ -56,7 +56,7 @@ impl Handlers {
         true
     }
 
-    fn may_listen(&self, conn: crate::net::ConnId, handler: &Handler, user: &User) -> bool {
+    fn may_listen(&self, conn: raftkv_net::ConnId, handler: &Handler, user: &User) -> bool {
         let prefix = handler.stream_prefix();
         let may = |check: &dyn Fn(&User) -> bool| user.rule_sets().any(check);
         let is_monitor = matches!(handler, Handler::Redis(client) if client.is_monitor);

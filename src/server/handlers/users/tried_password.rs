@@ -12,8 +12,8 @@
 //! A line without hashes says that `default` needs no password.
 
 use super::password_history::{parse_hashes, replace_file, words_of};
-use crate::kv::{PasswordHash, User};
 use log::warn;
+use raftkv_kv::{PasswordHash, User};
 use std::fs;
 use std::path::PathBuf;
 

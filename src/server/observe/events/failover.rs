@@ -1,10 +1,10 @@
 //! Changes of leadership, published in the words of Redis Sentinel.
 
-use crate::node::Node;
-use crate::protocol::redis::SENTINEL_CHANNELS;
-use crate::raft::{Index, NodeId, quorum};
-use crate::server::handlers::sentinel::master_names;
-use crate::server::observe::sentinel::{MasterAddress, leader_place};
+use crate::handlers::sentinel::master_names;
+use crate::observe::sentinel::{MasterAddress, leader_place};
+use raftkv_node::Node;
+use raftkv_protocol::redis::SENTINEL_CHANNELS;
+use raftkv_raft::{Index, NodeId, quorum};
 
 /// What subscribers have been told of the leader.
 #[derive(Debug, Default)]

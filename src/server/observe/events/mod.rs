@@ -3,7 +3,7 @@
 
 pub mod failover;
 
-use crate::util::stamp::unix_ms;
+use raftkv_host::stamp::unix_ms;
 use std::collections::VecDeque;
 
 /// Events that are remembered; the oldest is forgotten for the next.

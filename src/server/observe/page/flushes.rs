@@ -1,9 +1,9 @@
 //! The newest flushes that this node has applied. The dashboard shows them with the command that undoes
 //! each.
 
-use crate::kv::{Envelope, Flush};
-use crate::node::Node;
-use crate::util::json::Object;
+use raftkv_kv::{Envelope, Flush};
+use raftkv_node::Node;
+use raftkv_util::json::Object;
 use std::collections::VecDeque;
 
 /// The leader dates one entry in 100 ms, so a date is among so many entries up to a flush.

@@ -1,15 +1,15 @@
 //! What this node knows of itself and of the others, for the page.
 
 use super::samples::{SAMPLES_MAX, Sample};
-use crate::config::parse_host_port;
-use crate::logging::clean_quoted;
-use crate::protocol::binary::hello::VERSION_MAX;
-use crate::raft::{Entry, Payload};
-use crate::server::admission::memory;
-use crate::server::observe::View;
-use crate::server::observe::indexes::with_indexes;
-use crate::util::json::{JsonValue, Object};
-use crate::util::stamp::unix_ms;
+use crate::admission::memory;
+use crate::observe::View;
+use crate::observe::indexes::with_indexes;
+use raftkv_config::parse_host_port;
+use raftkv_host::stamp::unix_ms;
+use raftkv_logging::clean_quoted;
+use raftkv_protocol::binary::hello::VERSION_MAX;
+use raftkv_raft::{Entry, Payload};
+use raftkv_util::json::{JsonValue, Object};
 
 /// Entries of the log's end that are listed.
 const TAIL_MAX: u64 = 32;

@@ -2,8 +2,8 @@
 //! its limits.
 
 use super::*;
-use raftkv::kv::etcd::{Touch, TouchKind, touched, touched_by_range};
-use raftkv::kv::{EtcdTxn, LEASE_KEYS_MAX, Limits, Request};
+use raftkv_kv::etcd::{Touch, TouchKind, touched, touched_by_range};
+use raftkv_kv::{EtcdTxn, LEASE_KEYS_MAX, Limits, Request};
 
 /// Shows the transaction as the leader reads it in a command.
 fn decoded<T>(txn: &TxnOf, look: impl FnOnce(EtcdTxn<'_>) -> T) -> T {

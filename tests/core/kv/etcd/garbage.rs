@@ -2,8 +2,8 @@
 //! halves.
 
 use super::*;
-use raftkv::kv::Limits;
-use raftkv::kv::etcd::touched;
+use raftkv_kv::Limits;
+use raftkv_kv::etcd::touched;
 
 /// A transaction with every kind of part.
 fn sample() -> Vec<u8> {

@@ -9,11 +9,11 @@ mod revisions;
 
 use super::*;
 use model::{State, present};
-use raftkv::kv::etcd::{ETCD_ANSWER_BYTES_MAX, NAMED_DELETES_MAX, check_range, check_txn};
-use raftkv::kv::{
+use raftkv_kv::etcd::{ETCD_ANSWER_BYTES_MAX, NAMED_DELETES_MAX, check_range, check_txn};
+use raftkv_kv::{
     Budget, EndedLeases, EtcdError, EtcdResult, LeaseChange, Loader, Needs, USERS_LEVEL,
 };
-use raftkv::raft::Membership;
+use raftkv_raft::Membership;
 use requests::*;
 
 /// The next entry says on what level the members agree.
@@ -337,7 +337,7 @@ fn a_range_that_would_take_too_long_or_tell_too_much_is_refused() {
         RangeOf { count_only: true, ..range.clone() },
     ] {
         let answer = ask(&machine, &range).expect("it is short");
-        let limits = raftkv::kv::Limits::default();
+        let limits = raftkv_kv::Limits::default();
         let known = ReadOp::Etcd(range.bytes().into()).answer_bytes(machine.store(), &limits);
         assert!(answer.len() <= known && known <= answer.len() + 4000, "{range:?}: {known}");
     }

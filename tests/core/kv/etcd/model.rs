@@ -1,14 +1,14 @@
 //! What etcd's requests mean, a second time and as simply as possible.
 
 use super::requests::*;
-use raftkv::kv::Store;
+use raftkv_kv::Store;
 use std::collections::BTreeMap;
 
 /// All keys at some revision.
 pub type State = BTreeMap<Vec<u8>, Pair>;
 
 pub fn present(store: &Store) -> State {
-    let pair = |key: &[u8], value: &raftkv::kv::Value| {
+    let pair = |key: &[u8], value: &raftkv_kv::Value| {
         let stat = store.stat(key).expect("the key exists");
         Pair {
             key: key.to_vec(),

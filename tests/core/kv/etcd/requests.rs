@@ -1,7 +1,7 @@
 //! Requests of etcd's clients as bytes, and their answers as something to compare.
 
-use raftkv::kv::Value;
-use raftkv::util::protobuf::{FieldValue, Fields, put_bytes, put_message, put_number};
+use raftkv_kv::Value;
+use raftkv_util::protobuf::{FieldValue, Fields, put_bytes, put_message, put_number};
 use std::collections::BTreeMap;
 
 /// One key if the end is empty; to the last key if it is a zero byte.

@@ -1,8 +1,8 @@
 //! Random operations of Redis's and of etcd's clients. The model keeps every state that there ever was.
 
 use super::*;
-use raftkv::kv::etcd::{Event, KeyValue};
-use raftkv::kv::{EtcdTxn, LARGE_LEVEL};
+use raftkv_kv::etcd::{Event, KeyValue};
+use raftkv_kv::{EtcdTxn, LARGE_LEVEL};
 
 /// What happens next.
 #[derive(Debug, Clone)]

@@ -1,13 +1,13 @@
 //! Generates entries on a few keys, so that they meet each other's values, types and expiry times.
 
-use raftkv::kv::{
+use raftkv_kv::{
     AuthAction, AuthChange, Command, EndedLeases, LeaseChange, Machine, ReadOp, Request, RequestId,
     StepBuffer, TimedOp, Transaction, TransactionStep, UsersChange, WatchedBuffer, WriteOp,
 };
-use raftkv::protocol::redis::{store_request, watch_step};
-use raftkv::raft::Bytes;
-use raftkv::util::codec::{put_u8, put_u64};
-use raftkv::util::protobuf::{put_bytes, put_message, put_number};
+use raftkv_protocol::redis::{store_request, watch_step};
+use raftkv_raft::Bytes;
+use raftkv_util::codec::{put_u8, put_u64};
+use raftkv_util::protobuf::{put_bytes, put_message, put_number};
 
 pub const COUNT: usize = 5000;
 /// The time that passes from one entry to the next.

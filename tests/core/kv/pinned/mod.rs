@@ -4,9 +4,9 @@
 
 mod entries;
 
-use raftkv::kv::{Command, Machine};
-use raftkv::raft::{Entry, Membership, Payload};
-use raftkv::util::codec::{Reader, put_blob, put_u64};
+use raftkv_kv::{Command, Machine};
+use raftkv_raft::{Entry, Membership, Payload};
+use raftkv_util::codec::{Reader, put_blob, put_u64};
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
 

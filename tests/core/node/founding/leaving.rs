@@ -1,7 +1,7 @@
 //! Nodes leave the cluster for good, and the others go on.
 
 use super::*;
-use raftkv::raft::Term;
+use raftkv_raft::Term;
 
 /// A cluster of so many nodes that this one leads.
 fn led_by(leader: u64, count: u64) -> Room {

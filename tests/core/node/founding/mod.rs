@@ -5,10 +5,10 @@ mod leaving;
 mod standing;
 
 use crate::support::common::core::config;
-use raftkv::kv::{Limits, Machine};
-use raftkv::node::{DiskSpace, Node, NodeConfig, NodeMessage, Peer, Standing};
-use raftkv::protocol::binary::hello::VERSION_MAX;
-use raftkv::raft::{
+use raftkv_kv::{Limits, Machine};
+use raftkv_node::{DiskSpace, Node, NodeConfig, NodeMessage, Peer, Standing};
+use raftkv_protocol::binary::hello::VERSION_MAX;
+use raftkv_raft::{
     Entry, FOUNDING_TERM, HardState, Member, Membership, Message, NodeId, Payload, RaftConfig,
     Restored, Waits, node_id, number,
 };

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::support::common::core::{HEARTBEAT_TICKS, append};
-use raftkv::kv::{FLOOR_LEVEL, NEWEST_LEVEL};
-use raftkv::raft::Distrust;
+use raftkv_kv::{FLOOR_LEVEL, NEWEST_LEVEL};
+use raftkv_raft::Distrust;
 
 /// The node of this number, as it introduces itself.
 fn peer(number: u64, standing: Standing) -> Peer {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::support::common::core::rejected;
-use raftkv::raft::{Evicted, Position};
+use raftkv_raft::{Evicted, Position};
 
 /// Longer turns would delay heartbeats.
 #[test]
@@ -60,7 +60,7 @@ fn a_snapshot_is_due_after_a_quarter_of_the_state_or_the_configured_length() {
 /// Both snapshots on the disk stay as long as somebody reads them, but the log must not fill the disk.
 #[test]
 fn a_backup_in_use_delays_the_next_snapshot_until_the_log_is_four_times_as_long() {
-    use raftkv::kv::BackupRequest;
+    use raftkv_kv::BackupRequest;
     let mut node = alone(|config| config.snapshot_log_bytes = 20_000);
     let position = snapshot(&mut node);
     let once = writes_until_snapshot(&mut node, 1);

@@ -1,9 +1,9 @@
 //! A client copies this node's newest snapshot.
 
 use super::*;
-use raftkv::kv::{BackupPart, BackupRequest};
-use raftkv::node::{BackupBytes, BackupRead};
-use raftkv::raft::Position;
+use raftkv_kv::{BackupPart, BackupRequest};
+use raftkv_node::{BackupBytes, BackupRead};
+use raftkv_raft::Position;
 
 const NEWEST: Position = Position { index: 3, term: 1 };
 

@@ -1,9 +1,9 @@
 //! Requests that take long.
 
 use super::*;
-use raftkv::kv::LeaseChange;
-use raftkv::raft::{Position, SnapshotChunk};
-use raftkv::util::protobuf::put_message;
+use raftkv_kv::LeaseChange;
+use raftkv_raft::{Position, SnapshotChunk};
+use raftkv_util::protobuf::put_message;
 
 /// Looks at as many keys as a search may.
 fn search() -> Request {

@@ -1,8 +1,8 @@
 //! What a node tells its caller: counts, the lengths of answers, and which requests need not wait.
 
 use super::*;
-use raftkv::kv::{BackupPart, BackupRequest, LeaderHint};
-use raftkv::node::{RequestKind, Sequence, request_bytes};
+use raftkv_kv::{BackupPart, BackupRequest, LeaderHint};
+use raftkv_node::{RequestKind, Sequence, request_bytes};
 use std::rc::Rc;
 
 fn key(text: &str) -> Rc<[u8]> {
@@ -87,7 +87,7 @@ fn a_node_says_how_long_an_answer_will_be() {
         (range(true, 10), longest, longest),
         (Request::Backup(BackupRequest::Piece { index: 1, term: 1, offset: 0 }), longest, longest),
         (Request::Backup(BackupRequest::Begin), 0, 0),
-        (Request::Lease(raftkv::kv::LeaseRequest::List), longest, longest),
+        (Request::Lease(raftkv_kv::LeaseRequest::List), longest, longest),
         (Request::Digest, 0, 0),
         (write(None, WriteOp::Timed { stamp: 0, op: set }), 5000, 5000),
         (put(b""), 0, 0),
@@ -104,7 +104,7 @@ fn a_request_takes_memory_for_itself_and_each_of_its_keys() {
     let keys = || vec![key("12345"), key("123")];
     let of_key = request_bytes(&Request::Read(ReadOp::Values(vec![key("")]))) - empty;
     assert!(empty > 0 && of_key > 0);
-    let renew = raftkv::kv::LeaseRequest::KeepAlive { ids: vec![1, 2, 3] };
+    let renew = raftkv_kv::LeaseRequest::KeepAlive { ids: vec![1, 2, 3] };
     for (request, own) in [
         (Request::Get { key: key("12345") }, 5),
         (Request::Write { command: vec![0; 77].into() }, 77),

@@ -2,8 +2,8 @@
 
 use super::forwards::follow_another;
 use super::*;
-use raftkv::kv::BackupRequest;
-use raftkv::node::Divergence;
+use raftkv_kv::BackupRequest;
+use raftkv_node::Divergence;
 
 /// Indexes between two points at which nodes compare their states, and how many points they remember.
 const POINT: u64 = 512;

@@ -1,7 +1,7 @@
 //! No request meets a key whose time has come: its removal is in the log first.
 
 use super::*;
-use raftkv::kv::EXPIRED_PER_ENTRY_MAX;
+use raftkv_kv::EXPIRED_PER_ENTRY_MAX;
 
 fn set_until(key: &[u8], at: i64) -> Request {
     let (condition, expiry) = (Condition::Always, Expiry::At(at));

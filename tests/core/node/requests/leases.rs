@@ -1,7 +1,7 @@
 //! Questions about leases, and how many leases one entry ends.
 
 use super::*;
-use raftkv::kv::{LEASE_KEYS_MAX, LeaseChange, LeaseId, LeaseRequest};
+use raftkv_kv::{LEASE_KEYS_MAX, LeaseChange, LeaseId, LeaseRequest};
 
 fn grant(node: &mut Node, id: LeaseId, ttl_ms: u64) {
     let command = Command::Lease(LeaseChange::Grant { id, ttl_ms }).to_bytes().into();

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::support::common::core::ELECTION_TICKS_MAX;
-use raftkv::raft::Membership;
+use raftkv_raft::Membership;
 
 const NEW: u16 = NEWEST_LEVEL;
 const OLD: u16 = FLOOR_LEVEL;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::support::common::core::{ELECTION_TICKS_MAX, HEARTBEAT_TICKS};
-use raftkv::node::Applicant;
+use raftkv_node::Applicant;
 
 /// Ticks of the longest election timeout, and between two heartbeats.
 const ELECTION: u64 = ELECTION_TICKS_MAX as u64;

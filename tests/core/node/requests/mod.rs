@@ -22,17 +22,17 @@ mod transfers;
 mod users;
 
 use crate::support::common::core::{accepted, accepted_in_round, append, config, pre_vote, vote};
-use raftkv::kv::{
+use raftkv_kv::{
     Answer, Blobs, Command, Condition, Expiry, FLOOR_LEVEL, Failure, FailureCode, Found, Limits,
     Machine, MemberRequest, NEWEST_LEVEL, Outcome, Range, ReadOp, Request, RequestId, StepBuffer,
     TimeCondition, TimedOp, Transaction, TransactionStep, UsersChange, WatchedBuffer, WriteOp,
 };
-use raftkv::node::{
+use raftkv_node::{
     DiskSpace, Forward, NoGrowth, Node, NodeConfig, NodeMessage, Peer, Routing, Standing, Ticket,
     TurnOutput,
 };
-use raftkv::protocol::binary::forward::{of_fields, request_field};
-use raftkv::raft::{
+use raftkv_protocol::binary::forward::{of_fields, request_field};
+use raftkv_raft::{
     Distrust, Entry, HardState, Message, NodeId, Payload, RaftConfig, Restored, Waits, node_id,
     number,
 };

@@ -1,7 +1,7 @@
 //! A node finds the outcome of its clients' writes in its own log.
 
 use super::*;
-use raftkv::raft::Membership;
+use raftkv_raft::Membership;
 
 fn connect(node: &mut Node, number: u64) {
     node.peer_connected(Peer { version: NEWEST_LEVEL, ..peer(number) });

@@ -1,7 +1,7 @@
 //! Nodes that are no members.
 
 use super::*;
-use raftkv::raft::Membership;
+use raftkv_raft::Membership;
 
 /// Promise: Few non-members may connect, and they leave nothing behind.
 #[test]

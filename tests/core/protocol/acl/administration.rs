@@ -2,13 +2,13 @@
 
 use super::{users, words};
 use crate::protocol::action_of;
-use raftkv::kv::{Command, Limits, Request, UsersChange, hex};
-use raftkv::protocol::acl::{
+use raftkv_kv::{Command, Limits, Request, UsersChange, hex};
+use raftkv_protocol::acl::{
     AclQuery, Credentials, PASSWORD_CHARS_MIN, hash_password, names_in, put_rules, put_user,
     put_users, user_of,
 };
-use raftkv::protocol::redis::resp::Version;
-use raftkv::protocol::redis::{self, Action, Local, PasswordChange, Shape};
+use raftkv_protocol::redis::resp::Version;
+use raftkv_protocol::redis::{self, Action, Local, PasswordChange, Shape};
 use std::collections::BTreeSet;
 
 fn parse(line: &str) -> Action {

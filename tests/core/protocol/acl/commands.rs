@@ -1,8 +1,8 @@
 //! Which text commands a user may run.
 
 use super::{is_enough, user, words};
-use raftkv::protocol::acl::{Audited, Denial, audited_call, check_call, check_sets, names_in};
-use raftkv::protocol::redis::{Call, Flag, names, rows};
+use raftkv_protocol::acl::{Audited, Denial, audited_call, check_call, check_sets, names_in};
+use raftkv_protocol::redis::{Call, Flag, names, rows};
 use std::collections::BTreeSet;
 
 const CATEGORIES: [&str; 22] = [

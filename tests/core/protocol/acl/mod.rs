@@ -5,8 +5,8 @@ mod administration;
 mod commands;
 mod requests;
 
-use raftkv::kv::{Command, Machine, Outcome, User, Users, UsersChange};
-use raftkv::raft::{Entry, Payload};
+use raftkv_kv::{Command, Machine, Outcome, User, Users, UsersChange};
+use raftkv_raft::{Entry, Payload};
 
 /// The users of a cluster after these changes, beside `default`.
 fn users(changes: &[(&str, &str)]) -> Users {

@@ -2,16 +2,16 @@
 //! does the same.
 
 use super::{is_enough, user};
-use raftkv::kv::{
+use raftkv_kv::{
     AuthAction, AuthChange, BackupRequest, Blobs, Command, Condition, EndedLeases, Expiry,
     KeyAccess, LeaseChange, LeaseRequest, MemberRequest, Range, ReadOp, Request, StepBuffer,
     TimeCondition, TimedOp, Transaction, TransactionStep, UsersChange, WatchedBuffer, WriteOp,
 };
-use raftkv::protocol::acl::{
+use raftkv_protocol::acl::{
     Audited, Denial, audited_request, check_changes, check_leased, check_request, check_status,
     check_users, check_watch,
 };
-use raftkv::util::protobuf::{put_bytes, put_message, put_number};
+use raftkv_util::protobuf::{put_bytes, put_message, put_number};
 
 const KEY: &[u8] = b"a";
 const VALUE: &[u8] = b"1";
@@ -270,7 +270,7 @@ fn the_other_questions_of_clients_have_a_command_as_well() {
         assert_eq!(check_changes(&user(rules), b"app:"), changes, "{rules}");
         assert_eq!(check_watch(&user(rules), b"app:a", Some(b"app:b")), watch, "{rules}");
     }
-    let keys = [&b"a"[..], b"b"].map(raftkv::kv::Key::from);
+    let keys = [&b"a"[..], b"b"].map(raftkv_kv::Key::from);
     for (rules, renewed, seen) in [
         ("~a ~b +lease", Ok(()), Ok(())),
         ("~a %R~b +lease", denied_key("b"), Ok(())),

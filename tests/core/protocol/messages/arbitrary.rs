@@ -2,20 +2,20 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use raftkv::kv::{
+use raftkv_kv::{
     Answer, BackupPart, BackupRequest, Blobs, Change, Command, Condition, EtcdError, EtcdResult,
     FIRST_LEVEL, Failure, FailureCode, Found, Key, LeaderHint, MemberRequest, NEWEST_LEVEL,
     Outcome, Range, ReadOp, Refusal, Request, RequestId, Value, WriteOp,
 };
-use raftkv::node::{Applicant, DiskSpace, NodeMessage, Standing};
-use raftkv::protocol::Limits;
-use raftkv::protocol::binary::changes::Streamed;
-use raftkv::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
-use raftkv::protocol::binary::forward::of_fields;
-use raftkv::protocol::binary::hello::{Hello, HelloReply, Refused, RefusedCode, Speaker, Welcome};
-use raftkv::protocol::binary::peer::NUMBER_MAX;
-use raftkv::protocol::binary::proof::Nonce;
-use raftkv::raft::{AppendOutcome, Entry, INDEX_MAX, Member, Membership, Message, Payload};
+use raftkv_node::{Applicant, DiskSpace, NodeMessage, Standing};
+use raftkv_protocol::Limits;
+use raftkv_protocol::binary::changes::Streamed;
+use raftkv_protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
+use raftkv_protocol::binary::forward::of_fields;
+use raftkv_protocol::binary::hello::{Hello, HelloReply, Refused, RefusedCode, Speaker, Welcome};
+use raftkv_protocol::binary::peer::NUMBER_MAX;
+use raftkv_protocol::binary::proof::Nonce;
+use raftkv_raft::{AppendOutcome, Entry, INDEX_MAX, Member, Membership, Message, Payload};
 use std::rc::Rc;
 use std::time::Duration;
 

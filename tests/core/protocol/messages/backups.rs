@@ -1,7 +1,7 @@
 //! The file of a backup.
 
-use raftkv::protocol::binary::backup::{self, BackupFile, BackupHeader};
-use raftkv::protocol::binary::frame::{FrameStep, next_frame};
+use raftkv_protocol::binary::backup::{self, BackupFile, BackupHeader};
+use raftkv_protocol::binary::frame::{FrameStep, next_frame};
 use xxhash_rust::xxh3::xxh3_64;
 
 #[test]

@@ -1,14 +1,14 @@
 //! Whom a node takes in, and whom it refuses.
 
 use super::payload_of;
-use raftkv::kv::{FLOOR_LEVEL, NEWEST_LEVEL};
-use raftkv::node::Standing;
-use raftkv::protocol::binary::hello::{
+use raftkv_kv::{FLOOR_LEVEL, NEWEST_LEVEL};
+use raftkv_node::Standing;
+use raftkv_protocol::binary::hello::{
     HELLO_BYTES_MAX, Hello, HelloReply, NAME_BYTES_MAX, Refused, RefusedCode, Speaker, VERSION_MAX,
     VERSION_MIN, Welcome, WelcomingNode, judge, judge_welcome,
 };
-use raftkv::protocol::binary::proof::{Greetings, Secrets};
-use raftkv::raft::{Membership, node_id};
+use raftkv_protocol::binary::proof::{Greetings, Secrets};
+use raftkv_raft::{Membership, node_id};
 use std::collections::BTreeMap;
 
 const CLUSTER: u64 = 0xc1;

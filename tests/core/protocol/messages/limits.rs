@@ -2,14 +2,15 @@
 
 use super::payload_of;
 use super::peers::append;
-use raftkv::kv::{Command, FailureCode, Request, RequestId, WriteOp};
-use raftkv::node::NodeMessage;
-use raftkv::protocol::Limits;
-use raftkv::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
-use raftkv::protocol::binary::forward::of_fields;
-use raftkv::protocol::binary::peer;
-use raftkv::protocol::binary::{client_frame_bytes_max, peer_frame_bytes_max};
-use raftkv::raft::{Entry, Payload};
+use raftkv_kv::{Command, FailureCode, Request, RequestId, WriteOp};
+use raftkv_node::NodeMessage;
+use raftkv_protocol::Limits;
+use raftkv_protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
+use raftkv_protocol::binary::forward::of_fields;
+use raftkv_protocol::binary::peer;
+use raftkv_protocol::binary::validate_limits;
+use raftkv_protocol::binary::{client_frame_bytes_max, peer_frame_bytes_max};
+use raftkv_raft::{Entry, Payload};
 
 fn write(op: WriteOp<'_>) -> Request {
     let request = Some(RequestId { session: u64::MAX, sequence: u64::MAX });
@@ -62,9 +63,9 @@ fn a_full_batch_and_one_longest_entry_fit_a_frame_between_nodes() {
     let longest = client_frame_bytes_max(&limits) - 1024 + 60;
     let mut entries = Vec::new();
     let mut cost = 0;
-    while cost < raftkv::protocol::binary::PEER_BATCH_BYTES_MAX {
+    while cost < raftkv_protocol::binary::PEER_BATCH_BYTES_MAX {
         let last =
-            cost + Entry::OVERHEAD_BYTES + 1 >= raftkv::protocol::binary::PEER_BATCH_BYTES_MAX;
+            cost + Entry::OVERHEAD_BYTES + 1 >= raftkv_protocol::binary::PEER_BATCH_BYTES_MAX;
         let command = vec![7; if last { longest } else { 1 }];
         let index = entries.len() as u64 + 1;
         let entry = Entry { term: 1, index, payload: Payload::Command(command.into()) };
@@ -78,7 +79,7 @@ fn a_full_batch_and_one_longest_entry_fit_a_frame_between_nodes() {
 
 #[test]
 fn limits_that_no_frame_can_hold_are_refused_at_the_start() {
-    assert_eq!(Limits::default().validate(), Ok(()));
+    assert_eq!(validate_limits(&Limits::default()), Ok(()));
     let huge = Limits { key_bytes_max: 10, value_bytes_max: u32::MAX };
-    assert!(huge.validate().unwrap_err().contains("lower the limit of values"));
+    assert!(validate_limits(&huge).unwrap_err().contains("lower the limit of values"));
 }

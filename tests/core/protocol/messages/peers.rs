@@ -1,9 +1,9 @@
 //! Messages between nodes, at the edge of what makes sense.
 
 use super::payload_of;
-use raftkv::node::{NodeMessage, Standing};
-use raftkv::protocol::binary::peer::{self, NUMBER_MAX};
-use raftkv::raft::{Entry, Message, Payload};
+use raftkv_node::{NodeMessage, Standing};
+use raftkv_protocol::binary::peer::{self, NUMBER_MAX};
+use raftkv_raft::{Entry, Message, Payload};
 use std::rc::Rc;
 
 fn ballot(term: u64, last_log_index: u64, last_log_term: u64) -> Message {

@@ -3,13 +3,13 @@
 use super::arbitrary::{bytes, hello, hello_reply, peer_message, reply_frame, request_frame};
 use super::payload_of;
 use proptest::prelude::*;
-use raftkv::kv::{MemberRequest, Request};
-use raftkv::protocol::binary::MessageKind;
-use raftkv::protocol::binary::client::{
+use raftkv_kv::{MemberRequest, Request};
+use raftkv_protocol::binary::MessageKind;
+use raftkv_protocol::binary::client::{
     BadRequest, ReplyFrame, RequestBody, RequestFrame, request_id,
 };
-use raftkv::protocol::binary::hello::{Hello, HelloReply};
-use raftkv::protocol::binary::peer;
+use raftkv_protocol::binary::hello::{Hello, HelloReply};
+use raftkv_protocol::binary::peer;
 
 proptest! {
     #[test]

@@ -1,7 +1,7 @@
 //! Commands about a part of a value, with the replies of Redis 7.2.
 
 use super::*;
-use raftkv::kv::ITEM_BYTES;
+use raftkv_kv::ITEM_BYTES;
 
 const NOT_A_BIT_OFFSET: &str = "-ERR bit offset is not an integer or out of range";
 

@@ -1,9 +1,9 @@
 //! A client of a store. There is no node between them.
 
 use super::*;
-use raftkv::kv::{Budget, Machine, NEWEST_LEVEL};
-use raftkv::protocol::redis::resp::error_reply;
-use raftkv::raft::{Entry, Membership, Payload};
+use raftkv_kv::{Budget, Machine, NEWEST_LEVEL};
+use raftkv_protocol::redis::resp::error_reply;
+use raftkv_raft::{Entry, Membership, Payload};
 
 pub struct Client {
     machine: Machine,

@@ -1,7 +1,7 @@
 //! `CLIENT`: what connections know and want.
 
 use super::*;
-use raftkv::protocol::redis::{Caching, ClientKind, Clients, TrackingOptions};
+use raftkv_protocol::redis::{Caching, ClientKind, Clients, TrackingOptions};
 
 #[test]
 fn each_subcommand_of_client_is_understood() {

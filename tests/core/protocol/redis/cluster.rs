@@ -1,7 +1,7 @@
 //! `RAFT`: the members of the cluster and its leader.
 
 use super::*;
-use raftkv::protocol::redis::{RaftQuery, raft_help};
+use raftkv_protocol::redis::{RaftQuery, raft_help};
 
 #[test]
 fn each_subcommand_of_raft_is_understood() {

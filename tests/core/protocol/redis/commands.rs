@@ -1,7 +1,7 @@
 //! What the arguments of commands mean.
 
 use super::*;
-use raftkv::kv::Type;
+use raftkv_kv::Type;
 
 fn increment(delta: i64) -> Action {
     write(WriteOp::Increment { key: b"n", delta })

@@ -1,8 +1,8 @@
 //! `LEASE`, and keys that stay as long as a lease.
 
 use super::*;
-use raftkv::kv::{EndedLeases, FoundLease, LEASE_TTL_MS_MAX, LeaseChange, LeaseRequest};
-use raftkv::protocol::redis::LeaseReply;
+use raftkv_kv::{EndedLeases, FoundLease, LEASE_TTL_MS_MAX, LeaseChange, LeaseRequest};
+use raftkv_protocol::redis::LeaseReply;
 
 const NOT_POSITIVE: &str = "ERR a lease has a positive number, and a time of 1 second or more";
 const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of range";

@@ -20,14 +20,14 @@ mod waiting;
 
 use super::action_of;
 use client::{Client, said};
-use raftkv::kv::{
+use raftkv_kv::{
     Answer, Blobs, Command, Condition, Failure, FailureCode, Found, KeyStat, LeaderHint, Limits,
     MemberRequest, Outcome, Range, ReadOp, Refusal, Request, RequestId, Stay, StepOutcome,
     UserError, UsersChange, WriteOp, parse_integer,
 };
-use raftkv::protocol::acl::{self, AclQuery, Credentials, hash_password};
-use raftkv::protocol::redis::resp::{ARGUMENTS_MAX, Version};
-use raftkv::protocol::redis::{
+use raftkv_protocol::acl::{self, AclQuery, Credentials, hash_password};
+use raftkv_protocol::redis::resp::{ARGUMENTS_MAX, Version};
+use raftkv_protocol::redis::{
     self, Action, ClientCommand, CommandQuery, ConfigQuery, ExecPart, Format, FourLetterWord,
     FunctionCommand, Greeting, Local, Reply, Shape, TransactionCommand, answer_to_resp,
     exec_to_resp,

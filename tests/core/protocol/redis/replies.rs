@@ -199,7 +199,7 @@ fn a_refusal_says_what_is_wrong() {
 /// Libraries know this text from Redis.
 #[test]
 fn a_full_store_is_out_of_memory() {
-    let message = format!("{}: 7 of 7 bytes", raftkv::kv::STORE_IS_FULL);
+    let message = format!("{}: 7 of 7 bytes", raftkv_kv::STORE_IS_FULL);
     let failure = Failure { code: FailureCode::Overloaded, message, leader: None };
     let expected = "-OOM command not allowed when used memory > 'maxmemory'. the store is full: 7 of 7 \
                     bytes\r\n";

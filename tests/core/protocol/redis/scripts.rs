@@ -1,7 +1,7 @@
 //! `EVAL` and its relatives.
 
 use super::*;
-use raftkv::protocol::redis::{ScriptCall, ScriptName, ScriptQuery};
+use raftkv_protocol::redis::{ScriptCall, ScriptName, ScriptQuery};
 
 fn call(script: ScriptName, may_write: bool) -> ScriptCall {
     let (keys, arguments) = (vec![b"k"[..].into()], vec![b"x".to_vec(), b"y".to_vec()]);

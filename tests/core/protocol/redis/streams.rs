@@ -1,8 +1,8 @@
 //! Commands after which the server speaks by itself, and those with which libraries find the leader.
 
 use super::*;
-use raftkv::kv::KEY_BYTES_MAX;
-use raftkv::protocol::redis::{PubSubQuery, SENTINEL_CHANNELS, SentinelQuery, Subscribe};
+use raftkv_kv::KEY_BYTES_MAX;
+use raftkv_protocol::redis::{PubSubQuery, SENTINEL_CHANNELS, SentinelQuery, Subscribe};
 
 #[test]
 fn a_stream_of_changes_has_a_prefix_and_a_beginning() {

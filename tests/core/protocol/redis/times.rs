@@ -1,7 +1,7 @@
 //! Commands about expiry times, with the replies of Redis 7.2.
 
 use super::*;
-use raftkv::protocol::redis::Time;
+use raftkv_protocol::redis::Time;
 
 #[test]
 fn a_time_is_told_in_four_ways() {

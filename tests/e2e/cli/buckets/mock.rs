@@ -1,7 +1,7 @@
 //! A small S3 on loopback. It checks no signature; `tests/interop/s3.rs` has a store that does.
 
 use crate::support::processes::archiver::Archive;
-use raftkv::net::tls::{TlsCredentials, TlsStream};
+use raftkv_net::tls::{TlsCredentials, TlsStream};
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -9,7 +9,7 @@ use crate::support::processes::archiver::Archive;
 use crate::support::processes::free_ports;
 use md5::{Digest, Md5};
 use mock::{Answer, Bucket, Request};
-use raftkv::util::stamp::utc;
+use raftkv_host::stamp::utc;
 use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -41,7 +41,7 @@ fn is_signed_by(request: &Request, key: &str) -> bool {
 fn a_bucket_with_object_lock_in_another_region_that_redirects_and_throttles_takes_an_archive() {
     let requests = AtomicUsize::new(0);
     let bucket = Bucket::start(None, move |request| {
-        let checksum = raftkv::util::base64::encode(&Md5::digest(&request.body));
+        let checksum = raftkv_util::base64::encode(&Md5::digest(&request.body));
         if !request.field("X-Amz-Credential").contains("/eu-west-1/") {
             Some(Answer::error(301, "PermanentRedirect").with("x-amz-bucket-region", "eu-west-1"))
         } else if let Some(path) = request.target.strip_prefix("/backups") {

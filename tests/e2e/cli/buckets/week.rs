@@ -2,11 +2,11 @@
 
 use super::mock::{Bucket, Request};
 use super::{KEYS, single_node};
-use raftkv::kv::{Command, Condition, Expiry, Machine, TimedOp, WriteOp};
-use raftkv::protocol::binary::backup::{BackupFile, BackupHeader, PLAIN};
-use raftkv::raft::payload::put_payload;
-use raftkv::raft::{Entry, Member, Membership, Payload, node_id};
-use raftkv::util::stamp::{unix_ms, utc};
+use raftkv_host::stamp::{unix_ms, utc};
+use raftkv_kv::{Command, Condition, Expiry, Machine, TimedOp, WriteOp};
+use raftkv_protocol::binary::backup::{BackupFile, BackupHeader, PLAIN};
+use raftkv_raft::payload::put_payload;
+use raftkv_raft::{Entry, Member, Membership, Payload, node_id};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};

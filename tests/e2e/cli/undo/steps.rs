@@ -3,10 +3,10 @@
 use super::{last_index, send, single_node};
 use crate::support::processes::Cluster;
 use crate::support::processes::forger::Forger;
-use raftkv::kv::{Answer, Outcome, Request};
-use raftkv::protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
-use raftkv::protocol::binary::frame::put_frame;
-use raftkv::protocol::binary::hello::Speaker;
+use raftkv_kv::{Answer, Outcome, Request};
+use raftkv_protocol::binary::client::{ReplyBody, ReplyFrame, RequestBody, RequestFrame};
+use raftkv_protocol::binary::frame::put_frame;
+use raftkv_protocol::binary::hello::Speaker;
 
 fn blob(bytes: &[u8]) -> Vec<u8> {
     [&(bytes.len() as u32).to_be_bytes(), bytes].concat()

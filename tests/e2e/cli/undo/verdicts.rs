@@ -182,7 +182,7 @@ fn expiry_times_and_leases_come_back_unless_they_have_ended() {
 #[test]
 fn a_range_spares_the_work_of_the_application() {
     let (cluster, mut client) = single_node(&[]);
-    let due = raftkv::util::stamp::unix_time().as_secs() - 5;
+    let due = raftkv_host::stamp::unix_time().as_secs() - 5;
     send(
         &mut client,
         ["LPUSH jobs a b c", "SET user v", "SET hits 10", &format!("ZADD schedule {due} job")],

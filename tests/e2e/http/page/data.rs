@@ -5,7 +5,7 @@ use crate::http::endpoints::http_address;
 use crate::support::processes::http::{etcd_call, etcd_request};
 use crate::support::processes::{Cluster, QUICK, await_condition};
 use crate::support::resp::Resp;
-use raftkv::util::base64;
+use raftkv_util::base64;
 use std::io::Write;
 
 const ROUTES: [&str; 5] =

@@ -9,7 +9,7 @@
 use super::{Messages, Nodes, Search, World};
 use crate::explore::replicas::{Input, StateId};
 use crate::explore::rules::View;
-use raftkv::raft::Term;
+use raftkv_raft::Term;
 use std::rc::Rc;
 
 impl Search {

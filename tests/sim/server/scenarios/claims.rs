@@ -83,7 +83,7 @@ fn a_node_that_stops_during_a_claim_sends_the_reply_first() {
     assert_eq!(cluster.inspect(cluster.await_leader(), has_open_deliveries), Some(false));
 }
 
-fn has_open_deliveries(node: &raftkv::node::Node) -> bool {
+fn has_open_deliveries(node: &raftkv_node::Node) -> bool {
     node.machine().has_open_deliveries()
 }
 

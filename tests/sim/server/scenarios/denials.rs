@@ -5,9 +5,9 @@ use crate::server::client::Client;
 use crate::server::cluster::Cluster;
 use crate::server::grpc::{Grpc, message, number, parts};
 use crate::world::{MS, Micros, SECOND};
-use raftkv::protocol::binary::client::{ReplyFrame, RequestBody, RequestFrame};
-use raftkv::protocol::binary::frame::{FrameStep, MAGIC, next_frame, put_frame};
-use raftkv::protocol::binary::hello::{Hello, Speaker};
+use raftkv_protocol::binary::client::{ReplyFrame, RequestBody, RequestFrame};
+use raftkv_protocol::binary::frame::{FrameStep, MAGIC, next_frame, put_frame};
+use raftkv_protocol::binary::hello::{Hello, Speaker};
 
 /// The user `app` with the password `two`.
 const AUTHORIZATION: &str = "Authorization: Basic YXBwOnR3bw==";

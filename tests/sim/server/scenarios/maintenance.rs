@@ -2,7 +2,7 @@
 
 use crate::server::cluster::{Cluster, join};
 use crate::world::{MS, SECOND};
-use raftkv::wal::{Disk, LEAVE_FILE};
+use raftkv_wal::{Disk, LEAVE_FILE};
 
 const PIPELINES: usize = 400;
 

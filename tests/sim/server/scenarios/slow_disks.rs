@@ -3,10 +3,10 @@
 use crate::support::processes::http::etcd_request;
 use crate::support::processes::{Cluster, Stream, await_condition, sleep, unix_time};
 use crate::support::resp::Resp;
-use raftkv::kv::{BackupRequest, Request};
-use raftkv::protocol::binary::client::{ReplyFrame, RequestBody, RequestFrame};
-use raftkv::protocol::binary::frame::{FrameStep, MAGIC, next_frame, put_frame};
-use raftkv::protocol::binary::hello::{Hello, Speaker, VERSION_MAX, VERSION_MIN};
+use raftkv_kv::{BackupRequest, Request};
+use raftkv_protocol::binary::client::{ReplyFrame, RequestBody, RequestFrame};
+use raftkv_protocol::binary::frame::{FrameStep, MAGIC, next_frame, put_frame};
+use raftkv_protocol::binary::hello::{Hello, Speaker, VERSION_MAX, VERSION_MIN};
 use std::io::{Read, Write};
 use std::time::Duration;
 

@@ -4,10 +4,10 @@ use super::super::grpc::message;
 use crate::support::processes::http::etcd_request;
 use crate::support::processes::{Cluster, await_condition, sleep, unix_time};
 use crate::support::resp::Resp;
-use raftkv::kv::Request;
-use raftkv::protocol::binary::client::{RequestBody, RequestFrame};
-use raftkv::protocol::binary::frame::{MAGIC, put_frame};
-use raftkv::protocol::binary::hello::{Hello, Speaker, VERSION_MAX, VERSION_MIN};
+use raftkv_kv::Request;
+use raftkv_protocol::binary::client::{RequestBody, RequestFrame};
+use raftkv_protocol::binary::frame::{MAGIC, put_frame};
+use raftkv_protocol::binary::hello::{Hello, Speaker, VERSION_MAX, VERSION_MIN};
 use std::io::{Read, Write};
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! One open file of Redis. Its first bytes tell its format, and whether gzip has packed it.
 
-use crate::cltraft::backup::name_of;
-use crate::cltraft::command_line::backups::FileName;
-use crate::kv::RdbRole;
+use crate::backup::name_of;
+use crate::command_line::backups::FileName;
 use flate2::read::MultiGzDecoder;
+use raftkv_kv::RdbRole;
 use std::fs::File;
 use std::io::{self, Cursor, Read};
 

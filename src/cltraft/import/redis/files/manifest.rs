@@ -9,10 +9,10 @@
 //! ```
 
 use super::input::InputFile;
-use crate::cltraft::command_line::backups::FileName;
-use crate::cltraft::complain;
-use crate::protocol::redis::resp::split_line;
-use crate::util::text_file::plain_string;
+use crate::command_line::backups::FileName;
+use crate::complain;
+use raftkv_host::text_file::plain_string;
+use raftkv_protocol::redis::resp::split_line;
 use std::ffi::OsString;
 use std::fs;
 use std::io::Read;

@@ -11,28 +11,28 @@ mod replay;
 mod scripts;
 mod state;
 
-pub(in crate::cltraft::import) use state::read_state;
+pub(in crate::import) use state::read_state;
 
 use super::super::Target;
 use super::super::spool::Spool;
 use super::snapshot::{self, Counts, RdbSource, Reading};
 use super::words::{deletes_empty_roots, may_have_older_filters};
 use super::{NOT_COPIED, deliver, dry_run};
-use crate::client::{Client, ClientConfig};
-use crate::cltraft::backup::name_of;
-use crate::cltraft::command_line::backups::FileName;
-use crate::cltraft::command_line::import::ImportPlan;
-use crate::cltraft::commands::{CliError, To, nothing_done};
-use crate::cltraft::{Exit, complain};
-use crate::kv::redis::DATABASES;
-use crate::kv::{RdbItem, RdbReader, RdbRole};
-use crate::logging::clean;
-use crate::node::check_data_fit;
-use crate::util::json::Object;
-use crate::util::stamp::unix_ms;
+use crate::backup::name_of;
+use crate::command_line::backups::FileName;
+use crate::command_line::import::ImportPlan;
+use crate::commands::{CliError, To, nothing_done};
+use crate::{Exit, complain};
 use commands::{AofCommands, AofError, OwnedWords};
 use input::{FileFormat, InputFile};
 use manifest::{Located, has_ending, is_named_as_part, locate};
+use raftkv_client::{Client, ClientConfig};
+use raftkv_host::stamp::unix_ms;
+use raftkv_kv::redis::DATABASES;
+use raftkv_kv::{RdbItem, RdbReader, RdbRole};
+use raftkv_logging::clean;
+use raftkv_node::check_data_fit;
+use raftkv_util::json::Object;
 use replay::{REWRITE_IF_REMOVED, Replay};
 use std::io::{BufReader, Cursor, Read};
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ use std::time::SystemTime;
 const ONLY_A_PART: &str = "is only one part of an append-only directory, whose other files have the \
     other writes. Name the whole directory, with its manifest";
 
-pub(in crate::cltraft::import) fn import(
+pub(in crate::import) fn import(
     client: &mut Client,
     config: &ClientConfig,
     file: &FileName,

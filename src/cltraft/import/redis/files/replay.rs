@@ -11,10 +11,10 @@ use super::super::words::{
     matches_twice, number, without_decided_options,
 };
 use super::scripts::LoggedScripts;
-use crate::kv::redis::{DATABASES, Db, dumped_libraries};
-use crate::kv::{Command, DetachedStore, Limits, PRODUCERS, Request};
-use crate::protocol::redis::resp::Version;
-use crate::protocol::redis::{Action, Call, Local, Scope, find};
+use raftkv_kv::redis::{DATABASES, Db, dumped_libraries};
+use raftkv_kv::{Command, DetachedStore, Limits, PRODUCERS, Request};
+use raftkv_protocol::redis::resp::Version;
+use raftkv_protocol::redis::{Action, Call, Local, Scope, find};
 
 /// Only the final keys have to be within the limits of the cluster.
 pub(super) const REDIS_LIMITS: Limits =
@@ -270,7 +270,7 @@ mod tests {
     fn a_logged_script_sees_keys_whose_time_has_passed_and_its_durations_count_from_now() {
         let text =
             "redis.call('select',2)redis.call('setex',KEYS[1],ARGV[1],redis.call('get','a'))";
-        let hash = crate::script::Script::new(text.into()).hash;
+        let hash = raftkv_script::Script::new(text.into()).hash;
         let mut replay = Replay::new(1000);
         for line in [
             "SELECT 2",
@@ -283,7 +283,7 @@ mod tests {
         ] {
             assert_eq!(execute(&mut replay, line), Ok(()), "{line}");
         }
-        let shown = |it: crate::kv::SavedKey| (it.db, it.key.to_vec(), it.expires_at);
+        let shown = |it: raftkv_kv::SavedKey| (it.db, it.key.to_vec(), it.expires_at);
         let expected = [(0, "171", 0), (2, "a", 5), (2, "b", 3000), (2, "c", 4000)];
         let found: Vec<_> = replay.store.keys().map(shown).collect();
         assert_eq!(found, expected.map(|(db, key, at)| (db, key.as_bytes().to_vec(), at)));

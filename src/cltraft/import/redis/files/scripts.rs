@@ -4,11 +4,11 @@
 use super::super::words::{is, number};
 use super::commands::OwnedWords;
 use super::replay::{EARLIEST_MS, REDIS_LIMITS};
-use crate::kv::Store;
-use crate::kv::redis::{Bounds, DATABASES, Db};
-use crate::protocol::redis::resp::Version;
-use crate::protocol::redis::{Call, Flag};
-use crate::script::{Arguments, CallHost, KnownKeys, Scratch, Script, Scripts, Setting};
+use raftkv_kv::Store;
+use raftkv_kv::redis::{Bounds, DATABASES, Db};
+use raftkv_protocol::redis::resp::Version;
+use raftkv_protocol::redis::{Call, Flag};
+use raftkv_script::{Arguments, CallHost, KnownKeys, Scratch, Script, Scripts, Setting};
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::time::Duration;

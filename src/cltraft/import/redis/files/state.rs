@@ -5,20 +5,17 @@ use super::super::snapshot;
 use super::input::FileFormat;
 use super::replay::Replay;
 use super::{Replaying, SourceFiles};
-use crate::cltraft::command_line::backups::FileName;
-use crate::cltraft::import::Target;
-use crate::kv::Machine;
-use crate::script::{Loading, Scripts};
-use crate::takeover::TakeoverPlan;
-use crate::util::stamp::unix_ms;
+use crate::command_line::backups::FileName;
+use crate::import::Target;
+use raftkv_host::stamp::unix_ms;
+use raftkv_kv::Machine;
+use raftkv_script::{Loading, Scripts};
+use raftkv_takeover::TakeoverPlan;
 use std::path::Path;
 use std::time::Duration;
 
 /// Fails unless the state has all that Redis would load.
-pub(in crate::cltraft::import) fn read_state(
-    path: &Path,
-    plan: &TakeoverPlan,
-) -> Result<Machine, String> {
+pub(in crate::import) fn read_state(path: &Path, plan: &TakeoverPlan) -> Result<Machine, String> {
     let SourceFiles { name, parts, lack, .. } = SourceFiles::open(&FileName::Path(path.into()))?;
     if let Some(why) = lack {
         return Err(why);

@@ -1,7 +1,7 @@
 //! The bytes of Redis's stream that have arrived and are not applied yet. They wait in a temporary file,
 //! so a slow cluster costs neither Redis nor this program any memory.
 
-use crate::cltraft::import::spool::{Storage, in_words, temporary_storage};
+use crate::import::spool::{Storage, in_words, temporary_storage};
 use std::collections::VecDeque;
 use std::io::{self, SeekFrom};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};

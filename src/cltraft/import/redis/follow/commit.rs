@@ -5,8 +5,8 @@ use super::Following;
 use super::pause::{connect, pause_for_good, unpause};
 use super::state::propose;
 use super::writes::Writes;
-use crate::cltraft::complain;
-use crate::kv::following::FollowStep;
+use crate::complain;
+use raftkv_kv::following::FollowStep;
 
 impl Following<'_> {
     /// Called after each batch, which has ended at the offset `applied`. Returns the number of keys once

@@ -19,13 +19,13 @@ use super::promote::Promotion;
 use super::state::{ImportPhase, ImportState, identify, propose};
 use super::workers::check_workers;
 use super::{CAUGHT_UP_LAG, master_info, replica_name};
-use crate::client::{Client, ClientConfig};
-use crate::cltraft::command_line::import::{ImportPlan, RedisSource};
-use crate::cltraft::commands::{CliError, To, nothing_done};
-use crate::cltraft::signals::Signals;
-use crate::cltraft::{Exit, complain, until};
-use crate::kv::following::FollowStep;
-use crate::util::json::Object;
+use crate::command_line::import::{ImportPlan, RedisSource};
+use crate::commands::{CliError, To, nothing_done};
+use crate::signals::Signals;
+use crate::{Exit, complain, until};
+use raftkv_client::{Client, ClientConfig};
+use raftkv_kv::following::FollowStep;
+use raftkv_util::json::Object;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -57,7 +57,7 @@ struct CutOver<'a> {
     name: String,
 }
 
-pub(in crate::cltraft::import) fn cut_over(
+pub(in crate::import) fn cut_over(
     client: &mut Client,
     config: &ClientConfig,
     (source, plan): (&RedisSource, &ImportPlan),
@@ -104,7 +104,7 @@ pub(in crate::cltraft::import) fn cut_over(
     Ok(Exit::Done)
 }
 
-pub(in crate::cltraft::import) fn cut_over_without_redis(
+pub(in crate::import) fn cut_over_without_redis(
     client: &mut Client,
     config: &ClientConfig,
     plan: &ImportPlan,

@@ -5,9 +5,9 @@
 
 use super::super::connection::{RedisConnection, Reply, UNEXPECTED};
 use super::backlog::{Backlog, StreamEnd};
-use crate::cltraft::command_line::import::RedisSource;
-use crate::cltraft::complain;
-use crate::cltraft::import::socket::in_words;
+use crate::command_line::import::RedisSource;
+use crate::complain;
+use crate::import::socket::in_words;
 use std::io::{self, BufRead, ErrorKind, Read};
 use std::thread;
 use std::time::{Duration, Instant};

@@ -20,7 +20,7 @@ mod state;
 mod workers;
 pub(super) mod writes;
 
-pub(in crate::cltraft::import) use cut_over::{cut_over, cut_over_without_redis};
+pub(in crate::import) use cut_over::{cut_over, cut_over_without_redis};
 
 use super::super::Target;
 use super::connection::RedisConnection;
@@ -30,18 +30,18 @@ use super::session::Session;
 use super::snapshot::{self, Counts, RdbSource};
 use super::words::{deletes_empty_roots, may_have_older_filters};
 use super::{NOT_COPIED, check_complete, dry_run};
-use crate::client::{Client, ClientConfig};
-use crate::cltraft::backup::load::{Loading, write_all};
-use crate::cltraft::command_line::import::{ImportPlan, RedisSource};
-use crate::cltraft::command_line::units::format_bytes;
-use crate::cltraft::commands::{CliError, To, nothing_done};
-use crate::cltraft::progress::ProgressLine;
-use crate::cltraft::{Exit, complain};
-use crate::kv::following::FollowStep;
-use crate::kv::{Load, LoadStep};
-use crate::util::json::Object;
+use crate::backup::load::{Loading, write_all};
+use crate::command_line::import::{ImportPlan, RedisSource};
+use crate::command_line::units::format_bytes;
+use crate::commands::{CliError, To, nothing_done};
+use crate::progress::ProgressLine;
+use crate::{Exit, complain};
 use backlog::{Backlog, Lag, StreamEnd};
 use link::{Link, OTHER_HISTORY};
+use raftkv_client::{Client, ClientConfig};
+use raftkv_kv::following::FollowStep;
+use raftkv_kv::{Load, LoadStep};
+use raftkv_util::json::Object;
 use state::{ImportPhase, ImportState, identify, propose};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -121,7 +121,7 @@ struct Following<'a> {
     open_attempt: Option<u64>,
 }
 
-pub(in crate::cltraft::import) fn follow(
+pub(in crate::import) fn follow(
     client: &mut Client,
     config: &ClientConfig,
     (source, plan): (&RedisSource, &ImportPlan),

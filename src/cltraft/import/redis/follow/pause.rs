@@ -3,9 +3,9 @@
 use super::super::connection::{RedisConnection, Route, is_access_error};
 use super::super::info::Info;
 use super::cut_over::CHANNEL;
-use crate::cltraft::command_line::import::RedisSource;
-use crate::cltraft::complain;
-use crate::kv::DEFAULT_USER;
+use crate::command_line::import::RedisSource;
+use crate::complain;
+use raftkv_kv::DEFAULT_USER;
 use std::io::ErrorKind;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;

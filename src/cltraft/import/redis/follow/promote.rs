@@ -5,12 +5,12 @@ use super::super::connection::{RedisConnection, is_access_error};
 use super::cut_over::STILL_PAUSED;
 use super::pause::{pause_for_good, unpause, while_paused};
 use super::state::{ImportPhase, ImportState, propose};
-use crate::client::{Client, ClientError};
-use crate::cltraft::command_line::import::RedisSource;
-use crate::cltraft::commands::{CliError, To, nothing_done};
-use crate::cltraft::{Exit, complain};
-use crate::kv::following::FollowStep;
-use crate::util::json::Object;
+use crate::command_line::import::RedisSource;
+use crate::commands::{CliError, To, nothing_done};
+use crate::{Exit, complain};
+use raftkv_client::{Client, ClientError};
+use raftkv_kv::following::FollowStep;
+use raftkv_util::json::Object;
 use std::thread;
 use std::time::{Duration, Instant};
 

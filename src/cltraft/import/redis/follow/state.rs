@@ -1,8 +1,8 @@
 //! Reads and changes what the cluster knows of an import that follows (`kv/bulk_load/following.rs`).
 
-use crate::client::{Client, ClientError, Loaded};
-use crate::cltraft::command_line::import::RedisSource;
-use crate::kv::following::{FollowStep, FollowedRedis};
+use crate::command_line::import::RedisSource;
+use raftkv_client::{Client, ClientError, Loaded};
+use raftkv_kv::following::{FollowStep, FollowedRedis};
 use xxhash_rust::xxh3::xxh3_64;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

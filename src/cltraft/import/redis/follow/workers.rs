@@ -6,9 +6,9 @@
 
 use super::super::connection::{RedisConnection, Reply};
 use super::super::session::Session;
-use crate::client::{Client, ClientConfig};
-use crate::kv::redis::{DATABASES, DB_OUT_OF_RANGE};
-use crate::util::stamp::unix_time;
+use raftkv_client::{Client, ClientConfig};
+use raftkv_host::stamp::unix_time;
+use raftkv_kv::redis::{DATABASES, DB_OUT_OF_RANGE};
 
 /// The most members of a set `processes` that are looked at. The set may belong to something else.
 const LOOKED_AT: &[u8] = b"1000";

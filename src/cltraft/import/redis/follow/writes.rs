@@ -12,11 +12,11 @@ use super::super::words::{
     differing_effect, filtered_paths, is, keeping_empty_roots, number, without_decided_options,
 };
 use super::cut_over::CHANNEL;
-use crate::cltraft::complain;
-use crate::kv::redis::DATABASES;
-use crate::kv::{IndexChange, Limits, STEP_ANSWER_BYTES, SearchItem, parse_integer};
-use crate::protocol::redis::find;
-use crate::util::resp::{put_array, put_bulk};
+use crate::complain;
+use raftkv_kv::redis::DATABASES;
+use raftkv_kv::{IndexChange, Limits, STEP_ANSWER_BYTES, SearchItem, parse_integer};
+use raftkv_protocol::redis::find;
+use raftkv_util::resp::{put_array, put_bulk};
 
 /// A batch takes no further transaction once it has so many bytes or commands.
 const FOLLOWED_BYTES_MAX: usize = 256 * 1024;
@@ -76,7 +76,7 @@ fn in_words(words: &[&[u8]]) -> String {
 
 /// Commands in RESP, for one transaction of the cluster.
 #[derive(Default)]
-pub(in crate::cltraft::import::redis) struct Batch {
+pub(in crate::import::redis) struct Batch {
     pub encoded: Vec<u8>,
     pub commands: usize,
     /// How many of Redis's writes they stand for.

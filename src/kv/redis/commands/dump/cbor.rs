@@ -4,9 +4,9 @@
 //! whose tag names their type (RFC 8746). A narrow float becomes the double of exactly its value. The
 //! caller checks the text, so names that are no strings and invalid UTF-8 pass here.
 
-use crate::kv::json::{DEPTH_MAX, Number};
-use crate::kv::redis::context::Context;
-use crate::kv::search::{from_bfloat16, from_float16};
+use crate::redis::context::Context;
+use raftkv_json::{DEPTH_MAX, Number};
+use raftkv_util::half_floats::{from_bfloat16, from_float16};
 
 // The major types.
 const UNSIGNED: u8 = 0;

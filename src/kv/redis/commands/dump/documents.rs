@@ -4,9 +4,9 @@
 use super::cbor;
 use super::input::{BAD_FORMAT, Input, Parsed};
 use super::output::Output;
-use crate::kv::collections::Collection;
-use crate::kv::redis::commands::json::Meter;
-use crate::kv::redis::context::Context;
+use crate::collections::Collection;
+use crate::redis::commands::json::Meter;
+use crate::redis::context::Context;
 
 pub const MODULE_VALUE: u8 = 7;
 /// The name of the type in six bits a letter, and then the version of its encoding in ten.

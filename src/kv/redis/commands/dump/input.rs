@@ -2,8 +2,8 @@
 //! length in it is trusted.
 
 use super::output::{END, LISTPACK_HEAD_BYTES, back_length_bytes};
-use crate::kv::parse_integer;
-use crate::kv::redis::context::Context;
+use crate::parse_integer;
+use crate::redis::context::Context;
 
 pub const BAD_FORMAT: &str = "ERR Bad data format";
 pub const TOO_LONG: &str =

@@ -3,7 +3,7 @@
 
 use super::input::plain_string;
 use super::output::crc64;
-use crate::kv::{LIBRARIES_BYTES_MAX, too_many_functions};
+use crate::{LIBRARIES_BYTES_MAX, too_many_functions};
 
 const LIBRARY: u8 = 0xF5;
 /// Redis 7.0 has introduced functions with this version.
@@ -11,7 +11,7 @@ const VERSION: u16 = 10;
 /// Before a length of 4 bytes.
 const LONG_LENGTH: u8 = 0x80;
 
-pub(crate) fn dump_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
+pub fn dump_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut out = Vec::new();
     for code in codes {
         out.extend([LIBRARY, LONG_LENGTH]);
@@ -24,7 +24,7 @@ pub(crate) fn dump_libraries<'a>(codes: impl Iterator<Item = &'a [u8]>) -> Vec<u
 }
 
 /// The code of each library. The error is the reply.
-pub(crate) fn dumped_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+pub fn dumped_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     if payload.len() > LIBRARIES_BYTES_MAX {
         return Err(too_many_functions());
     }

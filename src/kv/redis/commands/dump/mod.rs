@@ -7,7 +7,7 @@
 mod cbor;
 mod documents;
 #[cfg(feature = "server")]
-pub(in crate::kv) mod file;
+pub(crate) mod file;
 mod input;
 mod libraries;
 mod lzf;
@@ -16,11 +16,11 @@ mod streams;
 
 use super::hash_expiry::EXPIRES_AT_MAX;
 use super::prelude::*;
-use crate::kv::Stay;
-use crate::kv::collections::scored;
-use crate::kv::redis::context::Change;
-use crate::kv::rules::{LARGE_RESTORES, RESTORED_CBOR, RESTORED_LATE_FIELDS};
-use crate::kv::store::EventClass;
+use crate::Stay;
+use crate::collections::scored;
+use crate::redis::context::Change;
+use crate::rules::{LARGE_RESTORES, RESTORED_CBOR, RESTORED_LATE_FIELDS};
+use crate::store::EventClass;
 use input::{BAD_FORMAT, Input, Packed, Packing, Parsed};
 use output::Output;
 
@@ -42,7 +42,7 @@ pub const ROWS: &[Row] = &[
         .differs("Also takes payloads of Redis and Valkey, up to `--value-bytes-max`. `IDLETIME` and \
             `FREQ` change nothing. Entries that `XNACK` has given back need Redis 8.8 to go back."),
 ];
-pub(crate) use libraries::{dump_libraries, dumped_libraries};
+pub use libraries::{dump_libraries, dumped_libraries};
 pub(crate) use output::crc64;
 
 const STRING: u8 = 0;
@@ -92,7 +92,7 @@ fn earliest(_: &Invocation<'_>, now_ms: u64) -> Option<u64> {
 }
 
 /// An estimate of the memory of a restored value, in bytes.
-pub(in crate::kv::redis) fn restored_bytes(payload: &[u8]) -> usize {
+pub(in crate::redis) fn restored_bytes(payload: &[u8]) -> usize {
     let expanded = input::expanded_bytes(payload);
     let times = match payload.first() {
         // The text of a packed number is longer than its bytes.
@@ -108,7 +108,7 @@ pub(in crate::kv::redis) fn restored_bytes(payload: &[u8]) -> usize {
 }
 
 /// The type of a restored hash or document, and an estimate of the bytes of its values.
-pub(in crate::kv) fn restored_text_bytes(payload: &[u8]) -> Option<(Type, usize)> {
+pub(crate) fn restored_text_bytes(payload: &[u8]) -> Option<(Type, usize)> {
     match *payload.first()? {
         documents::MODULE_VALUE => Some((Type::Json, restored_bytes(payload))),
         HASH

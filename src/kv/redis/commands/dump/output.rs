@@ -2,7 +2,7 @@
 
 use super::input::COMPRESSED;
 use super::lzf::{self, LZF_PART_BYTES_MAX};
-use crate::kv::redis::context::{Context, PART_BYTES, Replied};
+use crate::redis::context::{Context, PART_BYTES, Replied};
 use crc::{CRC_64_REDIS, Crc};
 
 /// As in Redis, a shorter string is not compressed.
@@ -202,7 +202,7 @@ impl<'a> Listpack<'a> {
     #[cfg(feature = "server")]
     pub fn element(&mut self, bytes: &[u8]) {
         let [first, second, third, fourth] = (bytes.len() as u32).to_le_bytes();
-        match crate::kv::parse_integer(bytes) {
+        match crate::parse_integer(bytes) {
             Some(number @ 0..0x1000) => self.number(number as u64),
             Some(number) => {
                 let widths = [(0xF1, 2), (0xF2, 3), (0xF3, 4)];

@@ -7,14 +7,14 @@
 use super::input::{BAD_FORMAT, Input, Packed, Packing, Parsed, TOO_LONG};
 use super::output::{Listpack, Output};
 use super::{STREAM_1, STREAM_3, STREAM_5, build};
-use crate::kv::collections::{Consumer, EntryId, Group, Pending, PendingList, Top};
-use crate::kv::parse_integer;
-use crate::kv::redis::commands::groups::GROUP_NAME_BYTES_MAX;
-use crate::kv::redis::commands::groups::{entries_up_to, first_entry};
-use crate::kv::redis::commands::prelude::*;
-use crate::kv::redis::commands::streams::NODE_ENTRIES;
-use crate::kv::rules::RESTORED_UNOWNED_ENTRIES;
-use crate::util::resp::{put_array, put_bulk};
+use crate::collections::{Consumer, EntryId, Group, Pending, PendingList, Top};
+use crate::parse_integer;
+use crate::redis::commands::groups::GROUP_NAME_BYTES_MAX;
+use crate::redis::commands::groups::{entries_up_to, first_entry};
+use crate::redis::commands::prelude::*;
+use crate::redis::commands::streams::NODE_ENTRIES;
+use crate::rules::RESTORED_UNOWNED_ENTRIES;
+use raftkv_util::resp::{put_array, put_bulk};
 
 const IS_DELETED: u64 = 1;
 const SHARES_FIELDS: u64 = 2;

@@ -1,10 +1,9 @@
 //! Geospatial commands. An index is a sorted set whose scores stand for positions.
 
-mod earth;
 mod search;
 
 use super::prelude::*;
-pub(in crate::kv) use earth::Position;
+use raftkv_util::earth::Position;
 use search::{Form, search};
 
 #[rustfmt::skip]

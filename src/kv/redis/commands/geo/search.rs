@@ -1,9 +1,9 @@
 //! `GEOSEARCH` and its older forms. What they find goes into a tree, so that sorting can pause.
 
 use super::super::prelude::*;
-use super::earth::{Position, Shape};
 use super::{meters_per, position, put_distance, put_position};
-use crate::kv::collections::{ordered, scored};
+use crate::collections::{ordered, scored};
+use raftkv_util::earth::{Position, Shape};
 use std::ops::Range;
 
 /// The work of decoding a score and measuring its distance.

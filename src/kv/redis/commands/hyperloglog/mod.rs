@@ -5,7 +5,7 @@ mod sketch;
 
 use super::prelude::*;
 use super::strings::{TOO_LONG, set, string};
-use crate::kv::{Stay, Value};
+use crate::{Stay, Value};
 use sketch::{DENSE_BYTES, REGISTERS, Sketch, cached_count};
 use std::cell::RefCell;
 use xxhash_rust::xxh3::xxh3_64;

@@ -5,8 +5,8 @@
 
 use super::super::prelude::*;
 use super::{Document, Meter, check_depth};
-use crate::kv::json::{Compact, Edits, Location, Pace, Value, append};
-use crate::util::sorting;
+use raftkv_json::{Compact, Edits, Location, Pace, Value, append};
+use raftkv_util::sorting;
 use std::collections::{BTreeMap, BTreeSet};
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -6,7 +6,7 @@
 use super::super::prelude::*;
 use super::reads::{put_number, wrong_kind};
 use super::{Document, LEGACY_ROOT, Meter, NO_KEY, NO_PATH, check_depth, nearest_index};
-use crate::kv::json::{Compact, Edits, Kind, Number, Pace, Value, append};
+use raftkv_json::{Compact, Edits, Kind, Number, Pace, Value, append};
 
 /// The memory of a result. Part of the log's format.
 const RESULT_BYTES: usize = 48;

@@ -1,4 +1,4 @@
-//! The `JSON.*` commands. A document is a collection with one element, its compact text (`kv/json/`).
+//! The `JSON.*` commands. A document is a collection with one element, its compact text (`json/`).
 //!
 //! A write makes a whole new text, and stores it as its last act. So it can be given up at any point,
 //! and an error changes nothing. Errors that clients know from Redis have its words, some without a
@@ -10,13 +10,13 @@ mod reads;
 mod writes;
 
 use super::prelude::*;
-use crate::kv::Stay;
-use crate::kv::json::{
+use crate::Stay;
+use crate::redis::context::PART_BYTES;
+use crate::redis::signature::between;
+use crate::rules::{BOUNDED_JSON_WRITES, CURRENT_PATH_FILTERS};
+use raftkv_json::{
     Compact, DEPTH_MAX, Edits, Location, Pace, Path, PathRules, TOO_DEEP, Value, compact,
 };
-use crate::kv::redis::context::PART_BYTES;
-use crate::kv::redis::signature::between;
-use crate::kv::rules::{BOUNDED_JSON_WRITES, CURRENT_PATH_FILTERS};
 use reads::Question;
 use std::cell::Cell;
 
@@ -71,17 +71,17 @@ pub const ROWS: &[Row] = &[
         .returns(number_at_path)
         .doc("JSON.TYPE key [path]", "object, array, string, integer, number, boolean or null"),
     command("json.numincrby", exactly(3), "write denyoom @write @json @slow", &[key(0, ReadWrite)],
-        run!(changes::calculate, crate::kv::json::Number::plus))
+        run!(changes::calculate, raftkv_json::Number::plus))
         .writes(LEVEL_12, AT_PATH, Undo::Never, NewExpiry::None)
         .returns(number_at_path)
         .doc("JSON.NUMINCRBY key path n", "add to numbers, the results"),
     command("json.nummultby", exactly(3), "write denyoom @write @json @slow", &[key(0, ReadWrite)],
-        run!(changes::calculate, crate::kv::json::Number::times))
+        run!(changes::calculate, raftkv_json::Number::times))
         .writes(LEVEL_12, AT_PATH, Undo::Never, NewExpiry::None)
         .returns(number_at_path)
         .doc("JSON.NUMMULTBY key path n", "multiply numbers, the results"),
     command("json.numpowby", exactly(3), "write denyoom @write @json @slow", &[key(0, ReadWrite)],
-        run!(changes::calculate, crate::kv::json::Number::power))
+        run!(changes::calculate, raftkv_json::Number::power))
         .writes(LEVEL_12, AT_PATH, Undo::Never, NewExpiry::None)
         .returns(number_at_path)
         .doc("JSON.NUMPOWBY key path n", "raise numbers to a power, the results"),
@@ -177,7 +177,7 @@ fn number_at_path(command: &Invocation<'_>, _: usize) -> Option<usize> {
 
 /// False only if this path matches one value at most. It is quicker than parsing, and is part of the
 /// log's format.
-pub(in crate::kv::redis) fn may_match_several(path: &[u8]) -> bool {
+pub(in crate::redis) fn may_match_several(path: &[u8]) -> bool {
     let path = &path[..path.len().min(PART_BYTES)];
     let has_one_of = |signs: &[u8]| path.iter().any(|byte| signs.contains(byte));
     has_one_of(b"*")
@@ -185,7 +185,7 @@ pub(in crate::kv::redis) fn may_match_several(path: &[u8]) -> bool {
         || path.windows(2).any(|it| it == b"..")
 }
 
-/// Counts the work and the memory of `kv/json/` for a command.
+/// Counts the work and the memory of `json/` for a command.
 pub struct Meter<'a> {
     cx: &'a Context,
     /// The scratch memory in use, and the most that it has been. Only the latter counts.

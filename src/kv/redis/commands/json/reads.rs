@@ -5,9 +5,9 @@
 
 use super::super::prelude::*;
 use super::{Document, LEGACY_ROOT, Meter, NO_KEY, NO_PATH, nearest_index};
-use crate::kv::json::{DEPTH_MAX, Kind, Number, Pace, Path, Style, Value, quoted};
-use crate::kv::redis::BUILT_BYTES_MAX;
-use crate::util::resp::CRLF;
+use crate::redis::BUILT_BYTES_MAX;
+use raftkv_json::{DEPTH_MAX, Kind, Number, Pace, Path, Style, Value, quoted};
+use raftkv_util::resp::CRLF;
 use std::collections::BTreeSet;
 
 /// The memory of a parsed path for each of its bytes, and of a match among the pieces of a reply. Both

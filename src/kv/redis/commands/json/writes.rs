@@ -4,10 +4,10 @@
 use super::super::prelude::*;
 use super::batch::Batches;
 use super::{Document, LEGACY_ROOT, Meter, NO_KEY, check_depth};
-use crate::kv::json::{Compact, Edits, Kind, Pace, Path, Value, append};
-use crate::kv::redis::context::Change;
-use crate::kv::rules::BOUNDED_JSON_WRITES;
-use crate::kv::store::EventClass;
+use crate::redis::context::Change;
+use crate::rules::BOUNDED_JSON_WRITES;
+use crate::store::EventClass;
+use raftkv_json::{Compact, Edits, Kind, Pace, Path, Value, append};
 use std::collections::BTreeMap;
 
 /// What `JSON.MSET` keeps for each key besides its text. Part of the log's format.

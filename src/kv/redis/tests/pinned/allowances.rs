@@ -6,7 +6,7 @@
 
 use super::super::*;
 use super::{DIRECTORY, RECORDED_LEVEL, RELEASES, hash, machine_at, observe_entry};
-use crate::kv::{FeatureLevel, Stamp};
+use crate::{FeatureLevel, Stamp};
 
 const ALLOWANCE_BYTES: usize = 1 << 20;
 

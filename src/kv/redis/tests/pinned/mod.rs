@@ -11,16 +11,16 @@ mod allowances;
 mod recorder;
 
 use super::{load, snapshot};
-use crate::kv::{
+use crate::{
     Budget, ChangeRef, CollectionEffect, EventClass, FeatureLevel, History, LEVEL_8, LEVEL_9,
     LEVEL_10, LEVEL_11, LEVEL_12, LEVEL_13, Machine, ReadOp,
 };
-use crate::raft::{Entry, Index, Membership, Payload};
-use crate::util::codec::{Reader, put_blob, put_u8, put_u32, put_u64};
+use raftkv_raft::{Entry, Index, Membership, Payload};
+use raftkv_util::codec::{Reader, put_blob, put_u8, put_u32, put_u64};
 use std::rc::Rc;
 use xxhash_rust::xxh3::xxh3_64;
 
-const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/core/kv/pinned");
+const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/core/kv/pinned");
 
 /// The commit of each release that has recordings, and its feature level.
 const RELEASES: [(&str, FeatureLevel); 6] = [

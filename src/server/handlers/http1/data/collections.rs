@@ -2,11 +2,11 @@
 
 use super::keys::PAGE_VALUE_BYTES_MAX;
 use super::{PAGE_ROWS_MAX, PREVIEW_BYTES, Refusal, Viewer, text};
-use crate::kv::collections::{Bytes, Collection, EntryId, Slot, Type};
-use crate::kv::redis::Db;
-use crate::protocol::acl::Denial;
-use crate::util::base64;
-use crate::util::json::Object;
+use raftkv_kv::collections::{Bytes, Collection, EntryId, Slot, Type};
+use raftkv_kv::redis::Db;
+use raftkv_protocol::acl::Denial;
+use raftkv_util::base64;
+use raftkv_util::json::Object;
 
 /// How much of one element is shown: of a member, a value, or all fields of a stream's entry.
 const PAGE_ELEMENT_BYTES_MAX: usize = 256;

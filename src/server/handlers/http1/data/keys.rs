@@ -2,12 +2,12 @@
 
 use super::text::{self, Query};
 use super::{PAGE_ROWS_MAX, PREVIEW_BYTES, Refusal, Viewer};
-use crate::kv::collections::Type;
-use crate::kv::redis::{DATABASES, Db};
-use crate::kv::{Range, ReadOp, Request, Store, glob};
-use crate::protocol::acl::Denial;
-use crate::util::base64;
-use crate::util::json::Object;
+use raftkv_kv::collections::Type;
+use raftkv_kv::redis::{DATABASES, Db};
+use raftkv_kv::{Range, ReadOp, Request, Store, glob};
+use raftkv_protocol::acl::Denial;
+use raftkv_util::base64;
+use raftkv_util::json::Object;
 
 /// How much of a value one request gets.
 pub(super) const PAGE_VALUE_BYTES_MAX: usize = 64 * 1024;

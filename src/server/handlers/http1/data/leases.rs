@@ -3,10 +3,10 @@
 
 use super::text::{self, Query};
 use super::{PAGE_ROWS_MAX, PREVIEW_BYTES, Refusal, Viewer};
-use crate::kv::{LeaseId, LeaseRequest, Request};
-use crate::protocol::acl::{self, LeaseUse};
-use crate::protocol::etcd::queue;
-use crate::util::json::Object;
+use raftkv_kv::{LeaseId, LeaseRequest, Request};
+use raftkv_protocol::acl::{self, LeaseUse};
+use raftkv_protocol::etcd::queue;
+use raftkv_util::json::Object;
 use std::collections::BTreeSet;
 
 /// How many keys of one lease are searched for locks. A lease with more serves another purpose, as

@@ -11,12 +11,12 @@ mod libraries;
 mod queues;
 mod text;
 
-use crate::kv::redis::Db;
-use crate::kv::{Databases, Machine, Request, Store, User};
-use crate::node::WaitQueues;
-use crate::protocol::acl::{self, Denial};
-use crate::protocol::redis::Call;
-use crate::util::json::Object;
+use raftkv_kv::redis::Db;
+use raftkv_kv::{Databases, Machine, Request, Store, User};
+use raftkv_node::WaitQueues;
+use raftkv_protocol::acl::{self, Denial};
+use raftkv_protocol::redis::Call;
+use raftkv_util::json::Object;
 use text::Query;
 
 /// The most rows in one answer.

@@ -1,9 +1,9 @@
 //! Bytes in queries, and bytes as text that is safe to show.
 
 use super::Refusal;
-use crate::util::base64;
-use crate::util::characters::{Escape, escaped, is_harmful};
 use percent_encoding::percent_decode_str;
+use raftkv_util::base64;
+use raftkv_util::characters::{Escape, escaped, is_harmful};
 
 /// What follows the question mark of a request.
 pub struct Query<'a>(pub &'a str);

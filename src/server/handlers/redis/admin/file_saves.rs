@@ -6,15 +6,15 @@
 
 use super::running_save::{DataVersion, RunningSave, SaveTarget, Space};
 use super::saves::SaveTimes;
-use crate::net::ConnId;
-use crate::node::Node;
-use crate::raft::Index;
-use crate::takeover::{
+use log::{info, warn};
+use raftkv_host::stamp::unix_time;
+use raftkv_net::ConnId;
+use raftkv_node::Node;
+use raftkv_raft::Index;
+use raftkv_takeover::{
     FileHashes, FileKinds, Journal, JournalSource, KnownFiles, RedisFiles, SentFile, Syncs,
     UnlistedFiles, is_marked,
 };
-use crate::util::stamp::unix_time;
-use log::{info, warn};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

@@ -1,10 +1,10 @@
 //! `LATENCY`: the turns that took at least `latency-monitor-threshold`. Every client waits for a turn,
 //! as it waits for a command in Redis.
 
-use crate::protocol::redis::LatencyQuery;
-use crate::protocol::redis::resp::{Version, put_array, put_bulk, put_integer, put_text};
-use crate::util::stamp::unix_time;
-use crate::util::vec_map::VecMap;
+use raftkv_host::stamp::unix_time;
+use raftkv_protocol::redis::LatencyQuery;
+use raftkv_protocol::redis::resp::{Version, put_array, put_bulk, put_integer, put_text};
+use raftkv_util::vec_map::VecMap;
 use std::collections::VecDeque;
 use std::time::Duration;
 

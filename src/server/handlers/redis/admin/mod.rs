@@ -25,17 +25,17 @@ pub use saves::{Saves, Snapshots};
 
 use super::RedisHandler;
 use super::commands::sure_replicas;
-use crate::net::{ConnId, Net};
-use crate::node::Node;
-use crate::protocol::redis::resp::put_simple;
-use crate::protocol::redis::{Admin, LatencyQuery, put_synced};
-use crate::server::admission::{Pause, Step};
-use crate::server::handlers::context::{Context, Question};
-use crate::server::handlers::redis::RedisState;
-use crate::server::handlers::table::RedisClients;
-use crate::server::handlers::users::Access;
-use crate::takeover::FileKinds;
+use crate::admission::{Pause, Step};
+use crate::handlers::context::{Context, Question};
+use crate::handlers::redis::RedisState;
+use crate::handlers::table::RedisClients;
+use crate::handlers::users::Access;
 use log::info;
+use raftkv_net::{ConnId, Net};
+use raftkv_node::Node;
+use raftkv_protocol::redis::resp::put_simple;
+use raftkv_protocol::redis::{Admin, LatencyQuery, put_synced};
+use raftkv_takeover::FileKinds;
 use saves::begin_snapshot;
 use std::time::Instant;
 
@@ -104,7 +104,7 @@ impl RedisHandler {
                 context.say_ok(self)
             }
             Admin::SendRdb => self.ask_for_rdb(context),
-            Admin::Modules => context.say(self, crate::protocol::redis::put_modules),
+            Admin::Modules => context.say(self, raftkv_protocol::redis::put_modules),
         }
     }
 }

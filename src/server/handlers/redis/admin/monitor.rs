@@ -1,14 +1,14 @@
 //! `MONITOR`: a line for each command, in Redis's format. Lines are collected, and sent once per tick.
 
-use crate::kv::redis::Db;
-use crate::net::{ConnId, Net};
-use crate::protocol::redis::Call;
-use crate::server::admission::Step;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::RedisHandler;
-use crate::server::handlers::redis::slow_log::public_words;
-use crate::server::handlers::table::RedisClients;
-use crate::util::stamp::unix_time;
+use crate::admission::Step;
+use crate::handlers::context::Context;
+use crate::handlers::redis::RedisHandler;
+use crate::handlers::redis::slow_log::public_words;
+use crate::handlers::table::RedisClients;
+use raftkv_host::stamp::unix_time;
+use raftkv_kv::redis::Db;
+use raftkv_net::{ConnId, Net};
+use raftkv_protocol::redis::Call;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io::Write;

@@ -2,13 +2,13 @@
 
 use super::monitor::Monitors;
 use super::pause::ClientPause;
-use crate::net::ConnId;
-use crate::protocol::acl;
-use crate::protocol::binary::message::PauseOrder;
-use crate::protocol::redis::{Action, Admin, Call, Flag, Local, PauseScope, TransactionCommand};
-use crate::server::admission::{Pause, Step};
-use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::RedisHandler;
+use crate::admission::{Pause, Step};
+use crate::handlers::context::Context;
+use crate::handlers::redis::RedisHandler;
+use raftkv_net::ConnId;
+use raftkv_protocol::acl;
+use raftkv_protocol::binary::message::PauseOrder;
+use raftkv_protocol::redis::{Action, Admin, Call, Flag, Local, PauseScope, TransactionCommand};
 use std::time::Instant;
 
 #[derive(Debug)]
@@ -67,7 +67,7 @@ impl Oversight {
 impl RedisHandler {
     /// The command is about to be executed. During a pause it stays unread instead.
     #[cold]
-    pub(in crate::server::handlers::redis) fn oversee(
+    pub(in crate::handlers::redis) fn oversee(
         &mut self,
         context: &mut Context<'_>,
         call: &Call<'_>,

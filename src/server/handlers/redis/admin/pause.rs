@@ -4,9 +4,9 @@
 //! Within an epoch a pause only gets longer or stricter, as in Redis. So the order of messages does not
 //! matter, and a member that was cut off cannot bring back a pause that has ended.
 
-use crate::protocol::binary::message::PauseOrder;
-use crate::protocol::redis::{Admin, PauseScope};
-use crate::raft::NodeId;
+use raftkv_protocol::binary::message::PauseOrder;
+use raftkv_protocol::redis::{Admin, PauseScope};
+use raftkv_raft::NodeId;
 use std::time::{Duration, Instant};
 
 /// Bounds the time in a member's message, which must not overflow a clock.

@@ -4,20 +4,20 @@
 //! the client reads its pieces. The length is unknown, so the file stands between two random
 //! marks. A transfer that fails ends its connection without the second one.
 
-use crate::kv::{Answer, RdbStream, Request};
-use crate::net::{ConnId, Net};
-use crate::node::{Node, RequestKind};
-use crate::protocol::redis::resp::put_error;
-use crate::protocol::redis::{NO_REPLICAS, RdbOption, Reply, answer_to_resp};
-use crate::server::admission::Step;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::RedisHandler;
-use crate::server::handlers::redis::pending::{AnswerContext, Pending};
-use crate::server::handlers::redis::slots::SlotId;
-use crate::server::handlers::table::RedisClients;
-use crate::takeover::SentFile;
-use crate::util::vec_map::VecMap;
+use crate::admission::Step;
+use crate::handlers::context::Context;
+use crate::handlers::redis::RedisHandler;
+use crate::handlers::redis::pending::{AnswerContext, Pending};
+use crate::handlers::redis::slots::SlotId;
+use crate::handlers::table::RedisClients;
 use log::warn;
+use raftkv_kv::{Answer, RdbStream, Request};
+use raftkv_net::{ConnId, Net};
+use raftkv_node::{Node, RequestKind};
+use raftkv_protocol::redis::resp::put_error;
+use raftkv_protocol::redis::{NO_REPLICAS, RdbOption, Reply, answer_to_resp};
+use raftkv_takeover::SentFile;
+use raftkv_util::vec_map::VecMap;
 use std::time::{Duration, Instant};
 
 /// The bytes of a file that are collected for one write, to the disk or to a client.
@@ -170,7 +170,7 @@ impl RedisHandler {
     }
 
     /// Takes the answer to the barrier. The error is the reply.
-    pub(in crate::server::handlers::redis) fn begin_rdb(
+    pub(in crate::handlers::redis) fn begin_rdb(
         &self,
         context: &mut AnswerContext<'_>,
         answer: &Answer,

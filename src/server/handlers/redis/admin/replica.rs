@@ -4,17 +4,17 @@
 //! Only apply protects the keys. So it does no harm if this node is behind, or if a client falsely
 //! claims to be the import.
 
-use crate::node::RequestKind;
-use crate::protocol::redis::{Call, Flag};
-use crate::server::admission::Pause;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::RedisHandler;
+use crate::admission::Pause;
+use crate::handlers::context::Context;
+use crate::handlers::redis::RedisHandler;
+use raftkv_node::RequestKind;
+use raftkv_protocol::redis::{Call, Flag};
 
 impl RedisHandler {
     /// Called while this node's state follows an import. A follower first catches up, because it must
     /// not refuse a write that comes just after the cut-over.
     #[cold]
-    pub(in crate::server::handlers::redis) fn is_refused_by_replica(
+    pub(in crate::handlers::redis) fn is_refused_by_replica(
         &mut self,
         context: &mut Context<'_>,
         call: &Call<'_>,

@@ -1,10 +1,10 @@
 //! One save of Redis's files, a short step at a time.
 
 use super::rdb::{NO_MEMORY, PIECE_BYTES, has_used_up_memory};
-use crate::kv::RdbStream;
-use crate::node::Node;
-use crate::raft::Index;
-use crate::takeover::{
+use raftkv_kv::RdbStream;
+use raftkv_node::Node;
+use raftkv_raft::Index;
+use raftkv_takeover::{
     FileHashes, FileKinds, FileSave, JournalPlace, KnownFiles, RedisFiles, Syncs, is_marked,
 };
 use std::io;
@@ -33,7 +33,7 @@ impl SaveTarget {
 /// The state of the data at one moment.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct DataVersion {
-    /// See [`crate::kv::Store::changes`].
+    /// See [`raftkv_kv::Store::changes`].
     pub changes: u64,
     pub digest: u64,
 }

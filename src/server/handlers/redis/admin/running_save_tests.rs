@@ -1,8 +1,8 @@
 //! Power cuts during a save. The files are real, and the test keeps account of what their syncs cover.
 
 use super::running_save::{RunningSave, SaveTarget};
-use crate::node::{Node, testing};
-use crate::takeover::{FileHashes, FileKinds, KnownFiles, RedisFiles, SAVED_FILES, Syncs};
+use raftkv_node::{Node, testing};
+use raftkv_takeover::{FileHashes, FileKinds, KnownFiles, RedisFiles, SAVED_FILES, Syncs};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -1,20 +1,20 @@
 //! Snapshots on request, and the clients that wait for this node's disk in `SAVE` or `WAITAOF`.
 
 use super::FileSaves;
-use crate::net::{ConnId, Net};
-use crate::node::{Node, RequestKind};
-use crate::protocol::redis::NeededDisks;
-use crate::protocol::redis::resp::{put_array, put_error, put_integer, put_simple};
-use crate::raft::Index;
-use crate::server::admission::Step;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::RedisHandler;
-use crate::server::handlers::redis::commands::sure_replicas;
-use crate::server::handlers::redis::pending::Pending;
-use crate::server::handlers::redis::slots::SlotId;
-use crate::server::handlers::table::RedisClients;
-use crate::takeover::FileKinds;
-use crate::util::stamp::unix_time;
+use crate::admission::Step;
+use crate::handlers::context::Context;
+use crate::handlers::redis::RedisHandler;
+use crate::handlers::redis::commands::sure_replicas;
+use crate::handlers::redis::pending::Pending;
+use crate::handlers::redis::slots::SlotId;
+use crate::handlers::table::RedisClients;
+use raftkv_host::stamp::unix_time;
+use raftkv_net::{ConnId, Net};
+use raftkv_node::{Node, RequestKind};
+use raftkv_protocol::redis::NeededDisks;
+use raftkv_protocol::redis::resp::{put_array, put_error, put_integer, put_simple};
+use raftkv_raft::Index;
+use raftkv_takeover::FileKinds;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 

@@ -3,14 +3,14 @@
 use super::claims::ClaimedReply;
 use super::settling::Dispatch;
 use super::{Blocking, Stage, WaiterId, Waking};
-use crate::kv::redis::waiting::is_null;
-use crate::kv::{Answer, Cause, Failure, FailureCode};
-use crate::net::Net;
-use crate::node::{Node, Ticket};
-use crate::protocol::redis::{Tried, Try};
-use crate::raft::Index;
-use crate::server::handlers::redis::slots::SlotId;
-use crate::server::handlers::requests::{Recipient, ReplyTo};
+use crate::handlers::redis::slots::SlotId;
+use crate::handlers::requests::{Recipient, ReplyTo};
+use raftkv_kv::redis::waiting::is_null;
+use raftkv_kv::{Answer, Cause, Failure, FailureCode};
+use raftkv_net::Net;
+use raftkv_node::{Node, Ticket};
+use raftkv_protocol::redis::{Tried, Try};
+use raftkv_raft::Index;
 use std::time::Instant;
 
 /// How a blocking command ends.
@@ -20,7 +20,7 @@ pub(super) enum Ending {
 }
 
 impl Waking<'_> {
-    pub(in crate::server::handlers) fn answer_waiter(
+    pub(in crate::handlers) fn answer_waiter(
         &mut self,
         recipient: &Recipient,
         id: WaiterId,
@@ -85,10 +85,7 @@ impl Waking<'_> {
     }
 
     /// A blocked `XREAD` has found more than fits into memory. Returns the slot for its reply.
-    pub(in crate::server::handlers) fn begin_streamed_reply(
-        &mut self,
-        id: WaiterId,
-    ) -> Option<SlotId> {
+    pub(in crate::handlers) fn begin_streamed_reply(&mut self, id: WaiterId) -> Option<SlotId> {
         self.blocking.waiters.get(&id).filter(|waiter| !waiter.is_silent)?;
         let waiter = self.blocking.remove(id)?;
         self.clients.get_mut(waiter.conn)?.slots.take(waiter.slot);

@@ -3,10 +3,10 @@
 
 use super::WaiterId;
 use super::settling::propose;
-use crate::kv::{Answer, QueuesChange};
-use crate::node::{Node, Ticket};
-use crate::raft::Index;
-use crate::server::handlers::requests::{ReplyTo, Requests};
+use crate::handlers::requests::{ReplyTo, Requests};
+use raftkv_kv::{Answer, QueuesChange};
+use raftkv_node::{Node, Ticket};
+use raftkv_raft::Index;
 use std::time::Instant;
 
 #[derive(Debug)]

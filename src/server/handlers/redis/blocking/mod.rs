@@ -19,7 +19,7 @@ mod claims;
 mod serving;
 mod settling;
 
-pub(crate) use crate::node::WaiterId;
+pub(crate) use raftkv_node::WaiterId;
 
 use super::held_pops::HeldPops;
 use super::pending::Pending;
@@ -27,20 +27,20 @@ use super::slots::SlotId;
 use super::slow_log::SlowLog;
 use super::tracking::Tracking;
 use super::{RedisHandler, RedisState};
-use crate::config::Config;
-use crate::kv::Request;
-use crate::net::ConnId;
-use crate::node::{Node, ParkedCommand, RequestKind};
-use crate::protocol::redis::{Action, BlockingCommand, Call, Try};
-use crate::raft::Index;
-use crate::server::admission::Step;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::counts::ClientCounts;
-use crate::server::handlers::etcd::ELECTIONS_WITHOUT_LEADER;
-use crate::server::handlers::requests::{Recipient, ReplyTo, Requests};
-use crate::server::handlers::table::RedisClients;
-use crate::server::handlers::{Handler, Handlers};
+use crate::admission::Step;
+use crate::handlers::context::Context;
+use crate::handlers::counts::ClientCounts;
+use crate::handlers::etcd::ELECTIONS_WITHOUT_LEADER;
+use crate::handlers::requests::{Recipient, ReplyTo, Requests};
+use crate::handlers::table::RedisClients;
+use crate::handlers::{Handler, Handlers};
 use claims::Claims;
+use raftkv_config::Config;
+use raftkv_kv::Request;
+use raftkv_net::ConnId;
+use raftkv_node::{Node, ParkedCommand, RequestKind};
+use raftkv_protocol::redis::{Action, BlockingCommand, Call, Try};
+use raftkv_raft::Index;
 use settling::Settlements;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -314,7 +314,7 @@ impl RedisHandler {
             return context.say_error(self, &error);
         }
         let bytes =
-            command.awaited.memory_bytes() + crate::node::request_bytes(command.as_request());
+            command.awaited.memory_bytes() + raftkv_node::request_bytes(command.as_request());
         if let Err(failure) = context.admission.may_collect(0, bytes) {
             return context.say_failed(self, failure);
         }

@@ -4,14 +4,14 @@ use super::answers::Ending;
 use super::claims::ClaimedReply;
 use super::settling::Dispatch;
 use super::{Blocking, End, Stage, WaiterId, Waking};
-use crate::kv::{Failure, FailureCode};
-use crate::net::{ConnId, Net};
-use crate::node::Node;
-use crate::protocol::acl;
-use crate::protocol::redis::resp::error_reply;
-use crate::protocol::redis::{Call, Try};
-use crate::server::admission::Admission;
-use crate::server::handlers::users::NotAllowed;
+use crate::admission::Admission;
+use crate::handlers::users::NotAllowed;
+use raftkv_kv::{Failure, FailureCode};
+use raftkv_net::{ConnId, Net};
+use raftkv_node::Node;
+use raftkv_protocol::acl;
+use raftkv_protocol::redis::resp::error_reply;
+use raftkv_protocol::redis::{Call, Try};
 use std::time::Instant;
 
 /// The work of a turn. Each key of a waiter is one step.

@@ -3,11 +3,11 @@
 //! A delivery returns if its client has left, or its answer was lost. Those from before a restart are in
 //! doubt, as are those of a silent node, which the leader settles (`../held_pops/settling.rs`).
 
-use crate::kv::{Grant, QueuesChange, Request};
-use crate::net::ConnId;
-use crate::node::{Node, Routing, Ticket, WaiterId};
-use crate::raft::Index;
-use crate::server::handlers::requests::{Recipient, ReplyTo, Requests};
+use crate::handlers::requests::{Recipient, ReplyTo, Requests};
+use raftkv_kv::{Grant, QueuesChange, Request};
+use raftkv_net::ConnId;
+use raftkv_node::{Node, Routing, Ticket, WaiterId};
+use raftkv_raft::Index;
 use std::collections::BTreeMap;
 use std::time::Instant;
 

@@ -6,10 +6,10 @@
 
 use super::HeldPops;
 use super::receipts::Ending;
-use crate::host;
-use crate::kv::{Cause, Failure, FailureCode};
-use crate::net::ConnId;
-use crate::server::handlers::redis::RedisHandler;
+use crate::handlers::redis::RedisHandler;
+use raftkv_host as host;
+use raftkv_kv::{Cause, Failure, FailureCode};
+use raftkv_net::ConnId;
 use std::time::{Duration, Instant};
 
 /// For so long after the loss of a member, workers still run into their idle connections to it. Celery
@@ -69,7 +69,7 @@ impl HeldPops {
 
 impl RedisHandler {
     /// A command of this connection has failed. Errors in the command itself say nothing about records.
-    pub(in crate::server::handlers::redis) fn note_failure(
+    pub(in crate::handlers::redis) fn note_failure(
         &mut self,
         failure: &Failure,
         held: &mut HeldPops,
@@ -86,7 +86,7 @@ impl RedisHandler {
     /// The workers of Celery and RQ exit at an error reply, and may reconnect if their connection ends.
     /// While there is no majority, that is as true an answer. A connection that never pops is still
     /// told of an unknown outcome, because redis-py would send its write again.
-    pub(in crate::server::handlers::redis) fn note_no_majority(
+    pub(in crate::handlers::redis) fn note_no_majority(
         &mut self,
         code: FailureCode,
         held: &mut HeldPops,

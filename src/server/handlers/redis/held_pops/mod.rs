@@ -18,20 +18,20 @@ mod settling;
 pub use settling::SETTLE_TICKET;
 
 use super::RedisHandler;
-use crate::host;
-use crate::kv::redis::{RedisOp, Writing};
-use crate::kv::{
+use crate::handlers::context::Context;
+use failures::Failures;
+use raftkv_host as host;
+use raftkv_host::stamp::unix_time;
+use raftkv_kv::redis::{RedisOp, Writing};
+use raftkv_kv::{
     Answer, Cause, Command, Holder, Protected, Request, is_pop, may_be_known_schedule,
     may_pop_known_job,
 };
-use crate::net::Net;
-use crate::node::Node;
-use crate::protocol::redis::{Action, Call, ScriptCall};
-use crate::raft::{Index, NodeId};
-use crate::server::handlers::context::Context;
-use crate::util::stamp::unix_time;
-use crate::util::vec_map::VecMap;
-use failures::Failures;
+use raftkv_net::Net;
+use raftkv_node::Node;
+use raftkv_protocol::redis::{Action, Call, ScriptCall};
+use raftkv_raft::{Index, NodeId};
+use raftkv_util::vec_map::VecMap;
 use receipts::{Receipts, Taker};
 use settling::Wait;
 use std::collections::BTreeMap;
@@ -244,7 +244,7 @@ impl RedisHandler {
 
     /// Looks at an answer before it becomes a reply. Returns whether the client gets no more replies.
     #[inline]
-    pub(in crate::server::handlers) fn closes_instead(
+    pub(in crate::handlers) fn closes_instead(
         &mut self,
         answer: &Answer,
         held: &mut HeldPops,

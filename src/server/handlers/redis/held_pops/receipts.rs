@@ -3,7 +3,7 @@
 //! The number of a pop counts the connection's replies up to its own. So the replies that the client's
 //! kernel has acknowledged tell which pops have arrived, however many are in flight.
 
-use crate::net::{ConnId, Net};
+use raftkv_net::{ConnId, Net};
 use std::time::{Duration, Instant};
 
 /// The kernel ends a consumer's connection if a held reply is not acknowledged for so long.

@@ -2,11 +2,11 @@
 
 use super::HeldPops;
 use super::receipts::{Ending, Receipts};
-use crate::kv::{Confirmation, Grant, HeldPop, Holder, QueuesChange, Request};
-use crate::net::{ConnId, Net};
-use crate::node::{Node, Routing, Ticket};
-use crate::raft::{Index, NodeId};
-use crate::server::handlers::table::RedisClients;
+use crate::handlers::table::RedisClients;
+use raftkv_kv::{Confirmation, Grant, HeldPop, Holder, QueuesChange, Request};
+use raftkv_net::{ConnId, Net};
+use raftkv_node::{Node, Routing, Ticket};
+use raftkv_raft::{Index, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::{Duration, Instant};

@@ -2,17 +2,17 @@
 //! state, after a barrier ([`RedisHandler::may_lack_script`]).
 
 use super::with_loading;
-use crate::kv::following::FollowStep;
-use crate::kv::{
+use crate::admission::Step;
+use crate::handlers::context::Context;
+use crate::handlers::redis::RedisHandler;
+use crate::handlers::redis::pending::Pending;
+use raftkv_kv::following::FollowStep;
+use raftkv_kv::{
     AddPolicy, FUNCTIONS_CHANGE_BYTES_MAX, FunctionsChange, Library, Request, too_many_functions,
 };
-use crate::node::RequestKind;
-use crate::protocol::redis::{FunctionCommand, Shape};
-use crate::script::NO_FUNCTION;
-use crate::server::admission::Step;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::RedisHandler;
-use crate::server::handlers::redis::pending::Pending;
+use raftkv_node::RequestKind;
+use raftkv_protocol::redis::{FunctionCommand, Shape};
+use raftkv_script::NO_FUNCTION;
 use std::rc::Rc;
 
 const IN_TRANSACTION: &str = "ERR a transaction cannot remove functions; nothing was removed";

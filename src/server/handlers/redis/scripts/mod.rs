@@ -15,23 +15,23 @@ mod runs;
 use super::RedisHandler;
 use super::pending::Pending;
 use super::transactions::pending::PendingExec;
-use crate::host;
-use crate::kv::redis::Db;
-use crate::kv::{Request, RequestId};
-use crate::node::{Node, RequestKind};
-use crate::protocol::binary::PEER_FRAME_BYTES_MAX;
-use crate::protocol::binary::scripts::{Body, Call, Eval, WantedNotes};
-use crate::protocol::redis::resp::{put_array, put_bulk, put_integer, put_simple};
-use crate::protocol::redis::{
+use crate::admission::Step;
+use crate::handlers::context::Context;
+use pipeline::PendingScript;
+use raftkv_host as host;
+use raftkv_host::stamp::unix_ms;
+use raftkv_kv::redis::Db;
+use raftkv_kv::{Request, RequestId};
+use raftkv_node::{Node, RequestKind};
+use raftkv_protocol::binary::PEER_FRAME_BYTES_MAX;
+use raftkv_protocol::binary::scripts::{Body, Call, Eval, WantedNotes};
+use raftkv_protocol::redis::resp::{put_array, put_bulk, put_integer, put_simple};
+use raftkv_protocol::redis::{
     Action, FUNCTION_PREFIX, Local, ScriptCall, ScriptName, ScriptQuery, TransactionCommand,
 };
-use crate::raft::Bytes;
-use crate::script::{Loading, PULSE_EVERY, Script, Scripts, declares_no_writes};
-use crate::server::admission::Step;
-use crate::server::handlers::context::Context;
-use crate::util::sorting;
-use crate::util::stamp::unix_ms;
-use pipeline::PendingScript;
+use raftkv_raft::Bytes;
+use raftkv_script::{Loading, PULSE_EVERY, Script, Scripts, declares_no_writes};
+use raftkv_util::sorting;
 use std::rc::Rc;
 
 pub(super) const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
@@ -159,7 +159,7 @@ impl RedisHandler {
     }
 
     /// Whether the script or function has declared that it does not write.
-    pub(in crate::server::handlers::redis) fn only_reads(
+    pub(in crate::handlers::redis) fn only_reads(
         &self,
         context: &Context<'_>,
         call: &ScriptCall,

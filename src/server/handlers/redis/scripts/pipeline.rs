@@ -6,23 +6,23 @@
 //! change the order of the connection's commands. A transaction always has its texts.
 
 use super::NO_SCRIPT;
-use crate::kv::{Answer, Failure, FailureCode, Outcome, RequestId};
-use crate::node::{RequestKind, Submission};
-use crate::protocol::binary::scripts::{Call, Notes, UNKNOWN_SCRIPT, from_outcome};
-use crate::protocol::redis::resp::error_reply;
-use crate::protocol::redis::{Reply, answer_to_resp};
-use crate::raft::{Bytes, Index, Term};
-use crate::script::Script;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::RedisHandler;
-use crate::server::handlers::redis::clients::ClientInfo;
-use crate::server::handlers::redis::pending::{AnswerContext, Pending, Progress};
-use crate::server::handlers::redis::slots::SlotId;
-use crate::server::handlers::redis::transactions::pending::PendingExec;
-use crate::server::handlers::requests::Recipient;
-use crate::server::handlers::users::denials::Asker;
-use crate::util::codec::Reader;
-use crate::util::vec_map::VecMap;
+use crate::handlers::context::Context;
+use crate::handlers::redis::RedisHandler;
+use crate::handlers::redis::clients::ClientInfo;
+use crate::handlers::redis::pending::{AnswerContext, Pending, Progress};
+use crate::handlers::redis::slots::SlotId;
+use crate::handlers::redis::transactions::pending::PendingExec;
+use crate::handlers::requests::Recipient;
+use crate::handlers::users::denials::Asker;
+use raftkv_kv::{Answer, Failure, FailureCode, Outcome, RequestId};
+use raftkv_node::{RequestKind, Submission};
+use raftkv_protocol::binary::scripts::{Call, Notes, UNKNOWN_SCRIPT, from_outcome};
+use raftkv_protocol::redis::resp::error_reply;
+use raftkv_protocol::redis::{Reply, answer_to_resp};
+use raftkv_raft::{Bytes, Index, Term};
+use raftkv_script::Script;
+use raftkv_util::codec::Reader;
+use raftkv_util::vec_map::VecMap;
 use std::rc::Rc;
 
 const UNEXPECTED: &str = "INDETERMINATE the leader's answer is not that to a script";
@@ -139,7 +139,7 @@ impl RedisHandler {
     }
 
     /// Takes the answer to a script.
-    pub(in crate::server::handlers::redis) fn resume_script(
+    pub(in crate::handlers::redis) fn resume_script(
         &mut self,
         context: &mut AnswerContext<'_>,
         script: &mut PendingScript,

@@ -3,17 +3,17 @@
 //! only read share the checks of the node.
 
 use super::resolve_script;
-use crate::host;
-use crate::kv::may_be_known_schedule;
-use crate::protocol::binary::scripts::{Body, Eval};
-use crate::protocol::redis::resp::leading_command;
-use crate::protocol::redis::{Call, ScriptWords};
-use crate::script::Script;
-use crate::server::admission::fair_queue::Cost;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::RedisHandler;
-use crate::server::handlers::redis::clients::CommandName;
-use crate::server::handlers::redis::commands::Words;
+use crate::admission::fair_queue::Cost;
+use crate::handlers::context::Context;
+use crate::handlers::redis::RedisHandler;
+use crate::handlers::redis::clients::CommandName;
+use crate::handlers::redis::commands::Words;
+use raftkv_host as host;
+use raftkv_kv::may_be_known_schedule;
+use raftkv_protocol::binary::scripts::{Body, Eval};
+use raftkv_protocol::redis::resp::leading_command;
+use raftkv_protocol::redis::{Call, ScriptWords};
+use raftkv_script::Script;
 use std::rc::Rc;
 
 /// A longer call needs the node's check of its memory before it runs.
@@ -35,7 +35,7 @@ impl RedisHandler {
     /// Takes this command if it calls a script, and the calls that follow it. Returns false if it has
     /// taken none.
     #[inline]
-    pub(in crate::server::handlers::redis) fn take_scripts(
+    pub(in crate::handlers::redis) fn take_scripts(
         &mut self,
         context: &mut Context<'_>,
         call: &Call<'_>,

@@ -2,9 +2,9 @@
 //! server does. No message depends on them: every node applies every entry.
 
 use super::{NAME_BYTES, PubSub};
-use crate::protocol::binary::message::{SubscriberCounts, Topic};
-use crate::raft::NodeId;
-use crate::util::sorting;
+use raftkv_protocol::binary::message::{SubscriberCounts, Topic};
+use raftkv_raft::NodeId;
+use raftkv_util::sorting;
 use std::collections::BTreeSet;
 
 /// A turn passes on so many changes, or this part of them, so that it keeps up with any rate.

@@ -4,12 +4,12 @@
 //! If a message finds no room, its publisher gets an error. If it comes from another node, it is lost.
 
 use super::{Name, POST_BYTES, Post, Receiver};
-use crate::kv::{Answer, Failure};
-use crate::protocol::binary::message::Publication;
-use crate::protocol::redis::Published;
-use crate::raft::{Index, NodeId};
-use crate::server::admission::Admission;
-use crate::server::handlers::redis::RedisState;
+use crate::admission::Admission;
+use crate::handlers::redis::RedisState;
+use raftkv_kv::{Answer, Failure};
+use raftkv_protocol::binary::message::Publication;
+use raftkv_protocol::redis::Published;
+use raftkv_raft::{Index, NodeId};
 use std::rc::Rc;
 
 /// A message that this node has to send to other members.
@@ -75,7 +75,7 @@ impl RedisState {
 
     /// The messages of scripts that have ended, each with the member that has forwarded its script. If
     /// there is no room for them, they are lost, because the scripts have taken effect.
-    pub(in crate::server::handlers) fn publish_for_scripts(
+    pub(in crate::handlers) fn publish_for_scripts(
         &mut self,
         published: Vec<(Option<NodeId>, Published)>,
         admission: &mut Admission,

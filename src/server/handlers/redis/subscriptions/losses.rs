@@ -2,18 +2,18 @@
 //! to subscribe again, and to look up what they may have missed.
 
 use super::PubSub;
-use crate::kv::glob;
-use crate::net::ConnId;
-use crate::protocol::redis::SENTINEL_CHANNELS;
-use crate::server::handlers::redis::tracking::INVALIDATION_CHANNEL;
-use crate::server::handlers::table::RedisClients;
+use crate::handlers::redis::tracking::INVALIDATION_CHANNEL;
+use crate::handlers::table::RedisClients;
 use log::warn;
+use raftkv_kv::glob;
+use raftkv_net::ConnId;
+use raftkv_protocol::redis::SENTINEL_CHANNELS;
 
 /// The channels of notifications begin so.
 const NOTIFICATION_PREFIX: &[u8] = b"__key";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::server::handlers::redis) enum Loss {
+pub(in crate::handlers::redis) enum Loss {
     Snapshot,
     NoRoom,
     NoLeader,
@@ -36,12 +36,12 @@ pub(super) fn is_own_channel(name: &[u8]) -> bool {
 
 impl PubSub {
     /// Any message may be missing.
-    pub(in crate::server::handlers::redis) fn lose_all(&mut self, loss: Loss) {
+    pub(in crate::handlers::redis) fn lose_all(&mut self, loss: Loss) {
         self.lose_those(loss, |name, is_pattern| is_pattern || !is_own_channel(name));
     }
 
     /// Any notification may be missing.
-    pub(in crate::server::handlers::redis) fn lose_notifications(&mut self, loss: Loss) {
+    pub(in crate::handlers::redis) fn lose_notifications(&mut self, loss: Loss) {
         self.lose_those(loss, |name, is_pattern| {
             name.starts_with(NOTIFICATION_PREFIX)
                 || (is_pattern && NOTIFICATION_PREFIX.starts_with(glob::literal_prefix(name)))

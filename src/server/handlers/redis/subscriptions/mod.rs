@@ -11,22 +11,22 @@ mod order;
 pub mod pubsub;
 mod sequencer;
 
-use crate::kv::{KeyEvent, glob};
-use crate::net::ConnId;
-use crate::protocol::binary::message::Topic;
-use crate::protocol::redis::resp::{self, Version};
-use crate::protocol::redis::shard_channels::{
-    SHARD_PREFIX, channel_name, shard_channel, shard_name,
-};
-use crate::protocol::redis::{Notifications, PUBSUB_HELP, PubSubQuery, Subscribe};
-use crate::raft::{Index, NodeId};
-use crate::server::admission::memory::{Charge, Total};
-use crate::server::handlers::redis::slots::SlotId;
+use crate::admission::memory::{Charge, Total};
+use crate::handlers::redis::slots::SlotId;
 pub(crate) use direct::Outbound;
 pub(super) use losses::Loss;
 pub(super) use order::MessageBarrier;
 use order::Since;
 pub(crate) use order::is_urgent_subscription;
+use raftkv_kv::{KeyEvent, glob};
+use raftkv_net::ConnId;
+use raftkv_protocol::binary::message::Topic;
+use raftkv_protocol::redis::resp::{self, Version};
+use raftkv_protocol::redis::shard_channels::{
+    SHARD_PREFIX, channel_name, shard_channel, shard_name,
+};
+use raftkv_protocol::redis::{Notifications, PUBSUB_HELP, PubSubQuery, Subscribe};
+use raftkv_raft::{Index, NodeId};
 use sequencer::Sequencer;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -739,7 +739,7 @@ mod tests {
 
     #[test]
     fn the_subscribers_of_other_members_count_until_they_or_their_member_leave() {
-        use crate::protocol::binary::message::SubscriberCounts;
+        use raftkv_protocol::binary::message::SubscriberCounts;
         let total = Total::default();
         let mut pubsub = PubSub::new(&total, Duration::ZERO);
         let topic = |is_pattern, name: &[u8]| Topic { is_pattern, name: name.into() };

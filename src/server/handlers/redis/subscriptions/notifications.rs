@@ -5,9 +5,9 @@
 //! told over several turns, and nothing that is published later overtakes it.
 
 use super::{Audience, DELIVERY_BYTES, POST_BYTES, Post, PubSub, Waiting};
-use crate::kv::{KeyEvent, LoggedMessage};
-use crate::protocol::redis::Notifications;
-use crate::raft::Index;
+use raftkv_kv::{KeyEvent, LoggedMessage};
+use raftkv_protocol::redis::Notifications;
+use raftkv_raft::Index;
 use std::collections::VecDeque;
 
 /// For so many new events, a turn delivers more than its usual share. Otherwise a busy node would apply
@@ -18,7 +18,7 @@ const EVENT_DELIVERY_BYTES: usize = 3 * DELIVERY_BYTES;
 
 impl PubSub {
     /// Queues what a turn has applied, in its order. Returns false if a notification has found no room.
-    pub(in crate::server::handlers::redis) fn take_applied(
+    pub(in crate::handlers::redis) fn take_applied(
         &mut self,
         (events, wanted): (Vec<KeyEvent>, Notifications),
         messages: Vec<LoggedMessage>,

@@ -8,17 +8,17 @@
 //! which a follower needs a barrier. That wait ends early when a `SUBSCRIBE` arrives behind them.
 
 use super::losses::is_own_channel;
-use crate::config::Config;
-use crate::kv::Request;
-use crate::node::{Node, RequestKind};
-use crate::protocol::redis::Local;
-use crate::protocol::redis::resp::{self, TextLimits, TextStep};
-use crate::raft::Index;
-use crate::server::admission::{Pause, Step};
-use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::RedisHandler;
-use crate::server::handlers::redis::pending::Pending;
-use crate::server::handlers::redis::slots::SlotId;
+use crate::admission::{Pause, Step};
+use crate::handlers::context::Context;
+use crate::handlers::redis::RedisHandler;
+use crate::handlers::redis::pending::Pending;
+use crate::handlers::redis::slots::SlotId;
+use raftkv_config::Config;
+use raftkv_kv::Request;
+use raftkv_node::{Node, RequestKind};
+use raftkv_protocol::redis::Local;
+use raftkv_protocol::redis::resp::{self, TextLimits, TextStep};
+use raftkv_raft::Index;
 
 /// So many of a waiting subscriber's bytes are read, and searched for a `SUBSCRIBE`.
 const LOOK_AHEAD_BYTES: usize = 64 * 1024;
@@ -27,7 +27,7 @@ const URGENT_BYTES_MAX: usize = 1024;
 
 /// The state of a connection's newest barrier.
 #[derive(Debug, Default, Clone, Copy)]
-pub(in crate::server::handlers::redis) struct MessageBarrier {
+pub(in crate::handlers::redis) struct MessageBarrier {
     /// The commands in so many of the unread bytes need no further barrier.
     covered_bytes: usize,
     is_awaited: bool,
@@ -45,10 +45,7 @@ pub struct Since {
 impl RedisHandler {
     /// Whether a `SUBSCRIBE` passes the connection's unanswered reads and writes. The answer to a script
     /// does not say whether an entry is its own.
-    pub(in crate::server::handlers::redis) fn may_subscribe_early(
-        &self,
-        context: &Context<'_>,
-    ) -> bool {
+    pub(in crate::handlers::redis) fn may_subscribe_early(&self, context: &Context<'_>) -> bool {
         self.sequence.must_wait(RequestKind::Search, None)
             && self.scripts.is_empty()
             && context.shared.redis.logs_messages()
@@ -56,7 +53,7 @@ impl RedisHandler {
 
     /// Whether the next command is a `SUBSCRIBE` that passes what other clients have in flight.
     #[cold]
-    pub(in crate::server::handlers::redis) fn may_subscribe_under_load(
+    pub(in crate::handlers::redis) fn may_subscribe_under_load(
         &self,
         context: &Context<'_>,
     ) -> bool {
@@ -74,7 +71,7 @@ impl RedisHandler {
     }
 
     /// Whether the command must follow every message that was acknowledged before it.
-    pub(in crate::server::handlers::redis) fn follows_messages(
+    pub(in crate::handlers::redis) fn follows_messages(
         &self,
         local: &Local,
         context: &Context<'_>,
@@ -92,7 +89,7 @@ impl RedisHandler {
 
     /// Stalls such a command, of this length, until this node has applied those messages. One barrier
     /// serves all such commands that have arrived behind each other.
-    pub(in crate::server::handlers::redis) fn await_messages(
+    pub(in crate::handlers::redis) fn await_messages(
         &mut self,
         context: &mut Context<'_>,
         bytes: usize,

@@ -8,19 +8,19 @@ use super::losses::is_own_channel;
 use super::{
     Audience, ChannelKind, DELIVERY_BYTES, Delivery, Loss, NAME_BYTES, Name, Post, Receiver, Since,
 };
-use crate::kv::redis::RedisOp;
-use crate::kv::{Answer, Command, Failure, FailureCode, Request};
-use crate::net::Net;
-use crate::node::{Node, RequestKind};
-use crate::protocol::redis::resp::{self, Version};
-use crate::protocol::redis::shard_channels::shard_name;
-use crate::protocol::redis::{Action, Format, PubSubQuery, Reply, Subscribe, answer_to_resp};
-use crate::raft::Index;
-use crate::server::admission::{Admission, Pause, Step};
-use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::pending::Pending;
-use crate::server::handlers::redis::{RedisHandler, RedisState};
-use crate::server::handlers::table::RedisClients;
+use crate::admission::{Admission, Pause, Step};
+use crate::handlers::context::Context;
+use crate::handlers::redis::pending::Pending;
+use crate::handlers::redis::{RedisHandler, RedisState};
+use crate::handlers::table::RedisClients;
+use raftkv_kv::redis::RedisOp;
+use raftkv_kv::{Answer, Command, Failure, FailureCode, Request};
+use raftkv_net::Net;
+use raftkv_node::{Node, RequestKind};
+use raftkv_protocol::redis::resp::{self, Version};
+use raftkv_protocol::redis::shard_channels::shard_name;
+use raftkv_protocol::redis::{Action, Format, PubSubQuery, Reply, Subscribe, answer_to_resp};
+use raftkv_raft::Index;
 use std::rc::Rc;
 use std::time::Instant;
 
@@ -38,19 +38,16 @@ fn write_of(channel: &[u8], message: &[u8]) -> Request {
 }
 
 /// `PUBLISH` as a step of a transaction. `EXEC` gives it its reply.
-pub(in crate::server::handlers::redis) fn publishing_step(
-    channel: &[u8],
-    message: &[u8],
-) -> Action {
+pub(in crate::handlers::redis) fn publishing_step(channel: &[u8], message: &[u8]) -> Action {
     Action::Store { request: write_of(channel, message), format: count_format(0) }
 }
 
-pub(in crate::server::handlers::redis) fn count_format(count: usize) -> Format {
+pub(in crate::handlers::redis) fn count_format(count: usize) -> Format {
     Format::with(move |_, _, out| resp::put_integer(out, count as i64))
 }
 
 /// Whether the command is about messages that come through the log.
-pub(in crate::server::handlers::redis) fn concerns_log(command: &Subscribe) -> bool {
+pub(in crate::handlers::redis) fn concerns_log(command: &Subscribe) -> bool {
     let names = &command.names;
     command.by_pattern || names.is_empty() || !names.iter().all(|it| is_own_channel(it))
 }
@@ -142,12 +139,12 @@ impl RedisHandler {
 impl RedisState {
     /// Whether a message becomes a step of an entry.
     #[inline]
-    pub(in crate::server::handlers) fn logs_messages(&self) -> bool {
+    pub(in crate::handlers) fn logs_messages(&self) -> bool {
         !self.has_direct_messages
     }
 
     /// Whether numbers of subscribers may be on their way between this node and its leader.
-    pub(in crate::server::handlers::redis) fn counts_lag(&self, node: &Node) -> bool {
+    pub(in crate::handlers::redis) fn counts_lag(&self, node: &Node) -> bool {
         self.logs_messages() && !node.raft().is_leader() && !node.is_cut_off()
     }
 
@@ -179,7 +176,7 @@ impl RedisState {
 
     /// The reply to `PUBLISH`. It counts only now, because the leader's answer has come behind the
     /// numbers of its subscribers.
-    pub(in crate::server::handlers::redis) fn put_published(
+    pub(in crate::handlers::redis) fn put_published(
         &self,
         channel: &[u8],
         (answer, form): (&Answer, Reply),

@@ -4,7 +4,7 @@
 //! message before the notification of an earlier write, or before a `READONLY` read sees that write.
 
 use super::Post;
-use crate::raft::Index;
+use raftkv_raft::Index;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 

@@ -1,15 +1,15 @@
 //! Which commands need a survey, and how its findings enter their replies.
 
 use super::Findings;
-use crate::node::Node;
-use crate::protocol::binary::message::Query;
-use crate::protocol::redis::{
+use crate::admission::Step;
+use crate::handlers::context::{Context, Question};
+use crate::handlers::redis::RedisHandler;
+use raftkv_node::Node;
+use raftkv_protocol::binary::message::Query;
+use raftkv_protocol::redis::{
     Action, Admin, Call, ClientCommand, Clients, LatencyQuery, Local, ScriptCall, ScriptName,
     ScriptQuery, Setting, SlowLogQuery, TransactionCommand,
 };
-use crate::server::admission::Step;
-use crate::server::handlers::context::{Context, Question};
-use crate::server::handlers::redis::RedisHandler;
 use std::rc::Rc;
 
 const SCRIPT_HASH_BYTES: usize = 40;

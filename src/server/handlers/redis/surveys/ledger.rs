@@ -6,8 +6,8 @@
 //!
 //! `CONFIG RESETSTAT` begins a new epoch, which replaces the older ones wherever it arrives.
 
-use crate::protocol::binary::message::{Counter, CounterKind, Counters, Message};
-use crate::server::handlers::Handlers;
+use crate::handlers::Handlers;
+use raftkv_protocol::binary::message::{Counter, CounterKind, Counters, Message};
 
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {

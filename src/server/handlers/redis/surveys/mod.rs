@@ -11,13 +11,13 @@
 pub(super) mod commands;
 pub(crate) mod ledger;
 
-use crate::config::Config;
-use crate::net::ConnId;
-use crate::protocol::binary::message::{Counters, Finding, Query, SlowEntry};
-use crate::raft::{NodeId, number};
-use crate::server::admission::memory::{Charge, Total};
-use crate::server::handlers::client_ids::node_of;
-use crate::server::handlers::table::RedisClients;
+use crate::admission::memory::{Charge, Total};
+use crate::handlers::client_ids::node_of;
+use crate::handlers::table::RedisClients;
+use raftkv_config::Config;
+use raftkv_net::ConnId;
+use raftkv_protocol::binary::message::{Counters, Finding, Query, SlowEntry};
+use raftkv_raft::{NodeId, number};
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::{Duration, Instant};

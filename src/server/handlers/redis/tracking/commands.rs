@@ -1,12 +1,12 @@
 //! `CLIENT TRACKING` and `CLIENT TRACKINGINFO`.
 
 use super::{Redirect, Target};
-use crate::protocol::redis::resp;
-use crate::protocol::redis::{Caching, TrackingOptions};
-use crate::raft::NodeId;
-use crate::server::admission::Step;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::RedisHandler;
+use crate::admission::Step;
+use crate::handlers::context::Context;
+use crate::handlers::redis::RedisHandler;
+use raftkv_protocol::redis::resp;
+use raftkv_protocol::redis::{Caching, TrackingOptions};
+use raftkv_raft::NodeId;
 
 const NO_SUCH_CLIENT: &str = "ERR The client ID you want redirect to does not exist";
 

@@ -5,10 +5,10 @@
 //! connection, as a restart of Redis would. That makes a client empty its cache and track anew.
 
 use super::{Old, Target, Tracking, tell_broken, tell_listener};
-use crate::net::{ConnId, Net};
-use crate::protocol::binary::message::ListenerEvent;
-use crate::raft::NodeId;
-use crate::server::handlers::table::RedisClients;
+use crate::handlers::table::RedisClients;
+use raftkv_net::{ConnId, Net};
+use raftkv_protocol::binary::message::ListenerEvent;
+use raftkv_raft::NodeId;
 use std::collections::BTreeMap;
 
 /// The clients of this node to which the readers at one member redirect.

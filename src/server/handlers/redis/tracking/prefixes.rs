@@ -1,7 +1,7 @@
 //! `BCAST`: the clients that are told of every change of keys with certain prefixes.
 
-use crate::kv::redis::args::{SHOWN_BYTES_MAX, start_of};
-use crate::net::ConnId;
+use raftkv_kv::redis::args::{SHOWN_BYTES_MAX, start_of};
+use raftkv_net::ConnId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Included, Unbounded};
 use std::rc::Rc;

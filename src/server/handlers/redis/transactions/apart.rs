@@ -2,12 +2,12 @@
 //! `FUNCTION LOAD`. Their commands are executed as a pipeline, whose replies form the reply to `EXEC`.
 //! That is atomic only because at most one of them uses keys.
 
-use crate::protocol::redis::resp::{self, TextLimits, TextStep, put_array, put_bulk};
-use crate::protocol::redis::{Action, Call, Flag};
-use crate::server::admission::Step;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::RedisHandler;
-use crate::server::handlers::redis::commands::Words;
+use crate::admission::Step;
+use crate::handlers::context::Context;
+use crate::handlers::redis::RedisHandler;
+use crate::handlers::redis::commands::Words;
+use raftkv_protocol::redis::resp::{self, TextLimits, TextStep, put_array, put_bulk};
+use raftkv_protocol::redis::{Action, Call, Flag};
 
 /// The words of the queued commands, for as long as they could be executed one by one.
 #[derive(Debug, Default)]
@@ -53,7 +53,7 @@ impl QueuedWords {
 /// A transaction while its commands are executed. `EXEC` stays in the inbox until the last one has
 /// begun, so the connection is stalled and resumed as in any pipeline.
 #[derive(Debug)]
-pub(in crate::server::handlers::redis) struct Unbundled {
+pub(in crate::handlers::redis) struct Unbundled {
     encoded: Vec<u8>,
     executed_bytes: usize,
     exec_bytes: usize,
@@ -64,7 +64,7 @@ pub(in crate::server::handlers::redis) struct Unbundled {
 impl RedisHandler {
     /// Begins `EXEC`, which has so many bytes, if the transaction is one of these. Returns whether it
     /// is.
-    pub(in crate::server::handlers::redis) fn unbundle(
+    pub(in crate::handlers::redis) fn unbundle(
         &mut self,
         context: &mut Context<'_>,
         exec_bytes: usize,
@@ -89,10 +89,7 @@ impl RedisHandler {
     }
 
     #[cold]
-    pub(in crate::server::handlers::redis) fn take_unbundled(
-        &mut self,
-        context: &mut Context<'_>,
-    ) -> Step {
+    pub(in crate::handlers::redis) fn take_unbundled(&mut self, context: &mut Context<'_>) -> Step {
         let Some(state) = &mut self.unbundled else { return Ok(()) };
         let (encoded, mut line) = (std::mem::take(&mut state.encoded), Vec::new());
         let rest = &encoded[state.executed_bytes..];

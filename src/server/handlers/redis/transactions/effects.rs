@@ -9,19 +9,19 @@
 //! outcome.
 
 use super::pending::PendingExec;
-use crate::kv::redis::Db;
-use crate::kv::{Answer, Outcome, StepOutcome};
-use crate::protocol::binary::scripts::KeyRead;
-use crate::protocol::redis::resp::{error_reply, put_array};
-use crate::protocol::redis::{ClientCommand, ExecPart, Local, Replies, ScriptQuery, SlowLogQuery};
-use crate::raft::Index;
-use crate::script::Script;
-use crate::server::admission::{Pause, Step};
-use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::RedisHandler;
-use crate::server::handlers::redis::order::is_independent;
-use crate::server::handlers::redis::scripts::load_script;
-use crate::server::handlers::redis::slow_log::SlowLog;
+use crate::admission::{Pause, Step};
+use crate::handlers::context::Context;
+use crate::handlers::redis::RedisHandler;
+use crate::handlers::redis::order::is_independent;
+use crate::handlers::redis::scripts::load_script;
+use crate::handlers::redis::slow_log::SlowLog;
+use raftkv_kv::redis::Db;
+use raftkv_kv::{Answer, Outcome, StepOutcome};
+use raftkv_protocol::binary::scripts::KeyRead;
+use raftkv_protocol::redis::resp::{error_reply, put_array};
+use raftkv_protocol::redis::{ClientCommand, ExecPart, Local, Replies, ScriptQuery, SlowLogQuery};
+use raftkv_raft::Index;
+use raftkv_script::Script;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
@@ -74,7 +74,7 @@ enum Part {
 
 /// An `EXEC` with deferred commands, from its arrival until the end of its reply.
 #[derive(Debug, Default)]
-pub(in crate::server::handlers::redis) struct Conclusion {
+pub(in crate::handlers::redis) struct Conclusion {
     exec_bytes: usize,
     is_silent: bool,
     /// The rest of the reply. It stays empty unless the transaction is done.
@@ -118,7 +118,7 @@ impl RedisHandler {
     /// Takes the answer to a transaction. Returns whether its reply is left to
     /// [`RedisHandler::conclude`], which has then taken the outcomes.
     #[inline]
-    pub(in crate::server::handlers::redis) fn take_effects(
+    pub(in crate::handlers::redis) fn take_effects(
         &mut self,
         exec: &mut PendingExec,
         answer: &mut Answer,
@@ -184,10 +184,7 @@ impl RedisHandler {
 
     /// Goes on with the `EXEC` at the beginning of the inbox.
     #[cold]
-    pub(in crate::server::handlers::redis) fn conclude(
-        &mut self,
-        context: &mut Context<'_>,
-    ) -> Step {
+    pub(in crate::handlers::redis) fn conclude(&mut self, context: &mut Context<'_>) -> Step {
         loop {
             if !self.sequence.is_empty() {
                 return Err(self.stall());

@@ -1,9 +1,9 @@
 //! A long reply to `EXEC`. It is written from the outcomes of the steps as its client reads, so it is in
 //! memory only once, and each outcome is freed when it has been sent.
 
-use crate::kv::{Found, StepOutcome, Value};
-use crate::protocol::redis::resp::{Version, put_array};
-use crate::protocol::redis::{ExecPart, Format, Shape};
+use raftkv_kv::{Found, StepOutcome, Value};
+use raftkv_protocol::redis::resp::{Version, put_array};
+use raftkv_protocol::redis::{ExecPart, Format, Shape};
 use std::vec::IntoIter;
 
 const PIECE_BYTES: usize = 128 * 1024;

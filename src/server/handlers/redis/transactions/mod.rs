@@ -15,27 +15,27 @@ pub mod pending;
 pub mod queue;
 mod scripted;
 
-use crate::kv::redis::signature::Flag;
-use crate::kv::redis::{Db, RedisOp, Writing, split_db, with_db};
-use crate::kv::{
-    Command, Counts, ReadOp, Request, RequestId, STEP_ANSWER_BYTES, StepBuffer, TimedOp,
-    Transaction, TransactionStep, WatchedBuffer, WriteOp,
-};
-use crate::node::RequestKind;
-use crate::protocol::binary::client_frame_bytes_max;
-use crate::protocol::redis::resp::{error_reply, put_array, put_integer};
-use crate::protocol::redis::{Action, Call, ExecPart, Local, TransactionCommand};
-use crate::server::admission::Step;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::RedisHandler;
-use crate::server::handlers::redis::order::is_independent;
-use crate::server::handlers::redis::pending::Pending;
-use crate::server::handlers::redis::subscriptions::pubsub::{count_format, publishing_step};
+use crate::admission::Step;
+use crate::handlers::context::Context;
+use crate::handlers::redis::RedisHandler;
+use crate::handlers::redis::order::is_independent;
+use crate::handlers::redis::pending::Pending;
+use crate::handlers::redis::subscriptions::pubsub::{count_format, publishing_step};
 use effects::{CLOSING, Effects, has_effect};
 use pending::{PendingExec, PendingWatch};
 use queue::{
     Collected, HELD_TIMES, KEY_BYTES, Queue, Queued, WATCH_BYTES, allocated_bytes, command_bytes,
 };
+use raftkv_kv::redis::signature::Flag;
+use raftkv_kv::redis::{Db, RedisOp, Writing, split_db, with_db};
+use raftkv_kv::{
+    Command, Counts, ReadOp, Request, RequestId, STEP_ANSWER_BYTES, StepBuffer, TimedOp,
+    Transaction, TransactionStep, WatchedBuffer, WriteOp,
+};
+use raftkv_node::RequestKind;
+use raftkv_protocol::binary::client_frame_bytes_max;
+use raftkv_protocol::redis::resp::{error_reply, put_array, put_integer};
+use raftkv_protocol::redis::{Action, Call, ExecPart, Local, TransactionCommand};
 use scripted::{Ordered, OrderedPart};
 use std::rc::Rc;
 

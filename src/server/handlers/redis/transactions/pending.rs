@@ -3,12 +3,12 @@
 use super::effects::Effects;
 use super::long_reply::LongReply;
 use super::queue::{Collected, HELD_TIMES, WATCH_BYTES};
-use crate::kv::{Answer, Found, Outcome, version_of_absent_key};
-use crate::node::Node;
-use crate::protocol::redis::resp::put_simple;
-use crate::protocol::redis::{ExecPart, Published, Reply, answer_to_resp, exec_to_resp};
-use crate::server::handlers::redis::RedisHandler;
-use crate::server::handlers::redis::pending::Pending;
+use crate::handlers::redis::RedisHandler;
+use crate::handlers::redis::pending::Pending;
+use raftkv_kv::{Answer, Found, Outcome, version_of_absent_key};
+use raftkv_node::Node;
+use raftkv_protocol::redis::resp::put_simple;
+use raftkv_protocol::redis::{ExecPart, Published, Reply, answer_to_resp, exec_to_resp};
 use std::rc::Rc;
 
 /// More acknowledgements are worth a send of their own, and their client reads them meanwhile.

@@ -2,18 +2,18 @@
 //! after `MULTI`.
 
 use super::apart::QueuedWords;
-use crate::kv::redis::Db;
-use crate::kv::redis::split_db;
-use crate::kv::rules::SAVED_CREATIONS;
-use crate::kv::{
+use crate::handlers::users::Login;
+use raftkv_kv::redis::Db;
+use raftkv_kv::redis::split_db;
+use raftkv_kv::rules::SAVED_CREATIONS;
+use raftkv_kv::{
     Machine, ReadOp, Request, StepBuffer, TransactionStep, User, WatchedBuffer, absent_since,
 };
-use crate::node::{Node, RequestKind};
-use crate::protocol::acl::{readmit_declared, readmit_ops, readmit_row};
-use crate::protocol::redis::shard_channels::channel_name;
-use crate::protocol::redis::{Action, Format, Local, Row, ScriptCall};
-use crate::raft::Index;
-use crate::server::handlers::users::Login;
+use raftkv_node::{Node, RequestKind};
+use raftkv_protocol::acl::{readmit_declared, readmit_ops, readmit_row};
+use raftkv_protocol::redis::shard_channels::channel_name;
+use raftkv_protocol::redis::{Action, Format, Local, Row, ScriptCall};
+use raftkv_raft::Index;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -65,7 +65,7 @@ pub(super) struct Queue {
     /// For each `PUBLISH` that is a step instead: its place among the commands, its channel, and that
     /// number.
     pub(super) publishing_steps: Vec<(usize, Rc<[u8]>, usize)>,
-    /// What has allowed the commands ([`crate::server::handlers::users::Login::authority`]).
+    /// What has allowed the commands ([`crate::handlers::users::Login::authority`]).
     pub(super) authority: Index,
     /// The rows of the commands, each once.
     pub(super) rows: Vec<&'static Row>,

@@ -1,21 +1,19 @@
 //! `EXEC` with scripts. The steps, scripts and messages go to the leader in their order, as one call.
 
 use super::pending::PendingExec;
-use crate::kv::redis::Db;
-use crate::kv::redis::split_db;
-use crate::kv::{RequestId, StepBuffer, WatchedBuffer};
-use crate::protocol::binary::scripts::{Body, Part};
-use crate::protocol::redis::resp::error_reply;
-use crate::protocol::redis::{
+use crate::admission::Step;
+use crate::handlers::context::Context;
+use crate::handlers::redis::RedisHandler;
+use crate::handlers::redis::scripts::{NO_SCRIPT, eval_of, load_script, resolve_script, take_name};
+use raftkv_kv::redis::Db;
+use raftkv_kv::redis::split_db;
+use raftkv_kv::{RequestId, StepBuffer, WatchedBuffer};
+use raftkv_protocol::binary::scripts::{Body, Part};
+use raftkv_protocol::redis::resp::error_reply;
+use raftkv_protocol::redis::{
     ExecPart, Local, Published, ScriptCall, ScriptName, ScriptQuery, Shape,
 };
-use crate::script::Script;
-use crate::server::admission::Step;
-use crate::server::handlers::context::Context;
-use crate::server::handlers::redis::RedisHandler;
-use crate::server::handlers::redis::scripts::{
-    NO_SCRIPT, eval_of, load_script, resolve_script, take_name,
-};
+use raftkv_script::Script;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 

@@ -14,12 +14,12 @@
 //! 8.2 and 8.4, 26 in 8.8, and 27 in 8.10.
 
 use super::module_state::{ModuleState, ModuleValue, SEARCH_TYPE};
-use crate::kv::json::Path;
-use crate::kv::search::{
+use crate::{Alias, Definitions, IndexChange, SavedIndex};
+use ModuleValue::{Double, Number, Text};
+use raftkv_json::Path;
+use raftkv_search::{
     Algorithm, Definition, ElementType, Field, FieldKind, KeyType, Language, Metric, VectorField,
 };
-use crate::kv::{Alias, Definitions, IndexChange, SavedIndex};
-use ModuleValue::{Double, Number, Text};
 use std::ops::RangeInclusive;
 
 const READ_VERSIONS: RangeInclusive<u64> = 21..=27;
@@ -91,7 +91,7 @@ const METRICS: [Metric; 3] = [Metric::L2, Metric::InnerProduct, Metric::Cosine];
 
 /// What a file or a command of Redis says about search.
 #[derive(Debug, PartialEq)]
-pub(crate) enum SearchItem {
+pub enum SearchItem {
     Change(IndexChange),
     /// Something that raftkv lacks, in words for its user, and the index with which it would end.
     Lack {
@@ -455,11 +455,13 @@ fn put_vector(out: &mut Vec<ModuleValue>, vector: &VectorField, has_many: bool) 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{RdbFormat, RdbItem, RdbReader, RdbWriter};
+    use crate::{RdbFormat, RdbItem, RdbReader, RdbWriter};
 
     /// Redis 8.8 with its search module of 8.4 has written it.
-    const DOCUMENTS: &[u8] =
-        include_bytes!(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/core/corpus/documents.rdb"));
+    const DOCUMENTS: &[u8] = include_bytes!(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../tests/core/corpus/documents.rdb"
+    ));
 
     fn definitions_in(file: &[u8]) -> Definitions {
         let (mut reader, mut all) = (RdbReader::new(0), Definitions::default());

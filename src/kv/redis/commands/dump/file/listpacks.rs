@@ -2,8 +2,8 @@
 
 use super::super::output::{Listpack, Output};
 use super::super::{HASH_LISTPACK, LIST_LISTPACKS, PACKED_NODE, PLAIN_NODE, SORTED_SET_LISTPACK};
-use crate::kv::collections::{Collection, Type, scored};
-use crate::kv::redis::context::Context;
+use crate::collections::{Collection, Type, scored};
+use crate::redis::context::Context;
 
 /// Redis's default limits for a hash or a sorted set in one listpack.
 const PACKED_ELEMENTS_MAX: usize = 128;

@@ -14,16 +14,16 @@ mod store;
 mod stream;
 mod writer;
 
-pub(crate) use indexes::SearchItem;
-pub(crate) use reader::{PRODUCERS, RdbItem, RdbReader, RdbRole};
-pub(crate) use store::DetachedStore;
-pub(crate) use stream::RdbStream;
-pub(crate) use writer::{RdbFormat, RdbWriter};
+pub use indexes::SearchItem;
+pub use reader::{PRODUCERS, RdbItem, RdbReader, RdbRole};
+pub use store::DetachedStore;
+pub use stream::RdbStream;
+pub use writer::{RdbFormat, RdbWriter};
 
-use crate::kv::LEVEL_8;
-use crate::kv::redis::context::Context;
-use crate::kv::redis::plain_context::PlainContext;
-use crate::kv::redis::{Invocation, ReadOnly, row_named};
+use crate::LEVEL_8;
+use crate::redis::context::Context;
+use crate::redis::plain_context::PlainContext;
+use crate::redis::{Invocation, ReadOnly, row_named};
 use std::pin::pin;
 use std::task::{self, Poll, Waker};
 
@@ -72,8 +72,8 @@ pub fn rewrite_rdb(file: &[u8], piece_bytes: usize) -> Result<Vec<u8>, String> {
                     writer.add(key, &mut out).expect("this format holds every key")
                 }
                 RdbItem::Library(code) => writer.add_library(&code, &mut out),
-                RdbItem::Search(SearchItem::Change(crate::kv::IndexChange::Create(index))) => {
-                    let mut one = crate::kv::Definitions::default();
+                RdbItem::Search(SearchItem::Change(crate::IndexChange::Create(index))) => {
+                    let mut one = crate::Definitions::default();
                     one.create(index)?;
                     writer.add_indexes(&one, &mut out);
                 }

@@ -4,10 +4,10 @@
 use super::super::Member;
 use super::super::input::{BAD_FORMAT, Input, Packing, Parsed};
 use super::super::output::END;
-use crate::kv::Data;
-use crate::kv::collections::{Layout, Type};
-use crate::kv::redis::context::Context;
-use crate::kv::redis::numbers::lenient_double;
+use crate::Data;
+use crate::collections::{Layout, Type};
+use crate::redis::context::Context;
+use crate::redis::numbers::lenient_double;
 
 /// Up to Redis 3.2: the scores are text.
 const SORTED_SET_OF_TEXTS: u8 = 3;

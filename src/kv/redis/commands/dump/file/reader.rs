@@ -10,7 +10,7 @@ use super::super::{
 };
 use super::module_state::ModuleState;
 use super::*;
-use crate::kv::{Data, Key, SavedKey};
+use crate::{Data, Key, SavedKey};
 
 const NAME_BYTES: usize = 9;
 /// The oldest version with a checksum, which Redis 2.6 wrote.
@@ -23,10 +23,10 @@ const MARK_BYTES: usize = 40;
 /// How much of a key's name an error shows, in bytes.
 const SHOWN_NAME_BYTES: usize = 200;
 
-pub(crate) const PRODUCERS: &str =
+pub const PRODUCERS: &str =
     "the ids by which streams recognize repeated messages of idempotent producers";
 
-pub(crate) enum RdbItem {
+pub enum RdbItem {
     Key(SavedKey),
     /// A key whose type belongs to a module, unless it is a document that we can read.
     ModuleKey {
@@ -43,7 +43,7 @@ pub(crate) enum RdbItem {
 
 /// What an RDB file says that it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RdbRole {
+pub enum RdbRole {
     Snapshot,
     /// Up to Redis 6.2: the beginning of an append-only file, whose commands follow in the same file.
     Preamble,
@@ -83,7 +83,7 @@ enum Record {
     Ignored,
 }
 
-pub(crate) struct RdbReader {
+pub struct RdbReader {
     cx: Context,
     bytes: Vec<u8>,
     /// How many of these bytes are read, and how many of the whole file.

@@ -1,21 +1,20 @@
 //! A store outside any node, on which `cltraft import` replays an append-only file. It runs the state
 //! machine's own code, without bounds. No key expires in it.
 
-use crate::kv::bulk_load::Loads;
-use crate::kv::collections::{Collection, Type};
-use crate::kv::entry::op::{Op, Ops, Step};
-use crate::kv::indexes::Indexes;
-use crate::kv::machine::functions::{Functions, Library};
-use crate::kv::redis::{Bounds, Db, Run, Writable};
-use crate::kv::search::{Definition, KeyType};
-use crate::kv::{
+use crate::bulk_load::Loads;
+use crate::collections::{Collection, Type};
+use crate::entry::op::{Op, Ops, Step};
+use crate::machine::functions::{Functions, Library};
+use crate::redis::{Bounds, Db, Run, Writable};
+use crate::{
     Data, Definitions, EntryMoment, Found, FreeBudget, Machine, NEWEST_LEVEL, SavedKey, Sessions,
     Stay, StepOutcome, Store, Stored, Users, WriteOp,
 };
-use crate::raft::{Index, Membership};
+use raftkv_raft::{Index, Membership};
+use raftkv_search::{Definition, KeyType};
 use std::rc::Rc;
 
-pub(crate) struct DetachedStore {
+pub struct DetachedStore {
     store: Store,
     index: Index,
 }
@@ -95,7 +94,7 @@ impl DetachedStore {
         let mut machine =
             Machine::restored(store, sessions, users, index, now_ms, membership, Loads::default());
         machine.functions = Functions::of(libraries)?;
-        machine.indexes = Indexes::of(definitions);
+        machine.indexes.define(definitions);
         Ok(machine)
     }
 

@@ -4,8 +4,8 @@
 //! collections, and takes the oldest format that holds them.
 
 use super::{RdbFormat, RdbWriter};
-use crate::kv::snapshot::moment::KeysOfMoment;
-use crate::kv::{Definitions, Library, Machine, Store};
+use crate::snapshot::moment::KeysOfMoment;
+use crate::{Definitions, Library, Machine, Store};
 use std::rc::Rc;
 
 /// A step ends once it has so many bytes, before or after compression, or after so many keys. A request
@@ -14,7 +14,7 @@ const STEP_BYTES: usize = 2 * 1024;
 const STEP_KEYS: usize = 4;
 const STEP_SURVEYED_KEYS: usize = 32;
 
-pub(crate) struct RdbStream {
+pub struct RdbStream {
     /// `None` until the format is known.
     writer: Option<RdbWriter>,
     keys: KeysOfMoment,

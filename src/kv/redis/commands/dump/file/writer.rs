@@ -5,8 +5,8 @@ use super::super::{
     STREAM_2, STREAM_3, STREAM_5, STRING, VALKEY_HASH, crc64, dump_members, streams,
 };
 use super::*;
-use crate::kv::collections::{Collection, Type};
-use crate::kv::{Data, Definitions, SavedKey};
+use crate::collections::{Collection, Type};
+use crate::{Data, Definitions, SavedKey};
 use std::pin::Pin;
 use std::rc::Rc;
 
@@ -15,7 +15,7 @@ const STEP_WORK: u64 = 2 * 1024;
 
 /// The oldest server that is to load a file. Redis and Valkey have parted after Redis 7.2.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RdbFormat {
+pub enum RdbFormat {
     /// Every Valkey loads it too.
     Redis70,
     /// It has expiry times for the fields of hashes.
@@ -51,7 +51,7 @@ impl RdbFormat {
     }
 }
 
-pub(crate) struct RdbWriter {
+pub struct RdbWriter {
     cx: Rc<Context>,
     format: RdbFormat,
     is_compressed: bool,

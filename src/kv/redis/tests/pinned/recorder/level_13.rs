@@ -1,9 +1,9 @@
 //! The entries and rules of level 13 that do not concern queues.
 
 use super::*;
-use crate::kv::redis::commands::crc64;
-use crate::kv::{Alias, EtcdTxn};
-use crate::util::protobuf::{put_bytes, put_nested};
+use crate::redis::commands::crc64;
+use crate::{Alias, EtcdTxn};
+use raftkv_util::protobuf::{put_bytes, put_nested};
 
 /// The first and the last of each encoding.
 const DATABASES: [Db; 5] = [15, 16, 254, 255, 4095];

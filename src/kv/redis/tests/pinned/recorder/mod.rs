@@ -7,16 +7,16 @@ use super::super::*;
 use super::{
     DIRECTORY, ENTRY, LEVEL, READ, RECORDED_LEVEL, RESET, SNAPSHOT, hash, machine_at, observe,
 };
-use crate::kv::collections::Type;
-use crate::kv::search::Definition;
-use crate::kv::{
+use crate::collections::Type;
+use crate::{
     AddPolicy, Candidate, ClusterSetting, Envelope, Eviction, Function, FunctionsChange, HeldPop,
     Holder, IndexChange, LEVEL_8, LEVEL_10, LEVEL_12, LEVEL_13, Library, Load, LoadStep, Override,
     Protected, QueuesChange, Range, ReadOp, RemoveDue, SavedIndex, SettingChange, Stamp, TimeShift,
     UsersChange,
 };
-use crate::util::codec::{Reader, put_blob, put_u8, put_u32};
-use crate::util::resp::Version;
+use raftkv_search::Definition;
+use raftkv_util::codec::{Reader, put_blob, put_u8, put_u32};
+use raftkv_util::resp::Version;
 
 const EARLIER_ENTRIES: usize = 3000;
 const RANDOM_ENTRIES: usize = 5000;
