@@ -317,6 +317,8 @@ impl Handlers {
         let matching: Vec<_> = matching.map(|(conn, _)| conn).collect();
         for conn in &matching {
             self.all.close(*conn, "a client has said CLIENT KILL");
+            // It may have been about to record a job that another connection has popped.
+            self.redis.held_pops.note_failed_client();
         }
         matching.len() as u64
     }

@@ -431,7 +431,7 @@ fn while_nothing_fails_no_job_returns_and_every_hold_ends() {
 /// is confirmed.
 #[test]
 fn a_job_returns_if_the_node_that_was_to_record_it_fails_and_its_worker_closes_in_order() {
-    let failures: [fn(&mut Cluster, usize, &str); 5] = [
+    let failures: [fn(&mut Cluster, usize, &str); 6] = [
         |cluster, node, _| cluster.kill(node),
         |cluster, node, _| cluster.cut_power(node),
         |cluster, node, _| cluster.pause(node),
@@ -440,6 +440,11 @@ fn a_job_returns_if_the_node_that_was_to_record_it_fails_and_its_worker_closes_i
             let mut recorder = Resp::connect(cluster, node);
             recorder.expect(&[("CONFIG SET maxmemory 1", "+OK")]);
             assert!(recorder.ask(record).starts_with("-OOM"));
+        },
+        |cluster, node, _| {
+            let mut recorder = Resp::connect(cluster, node);
+            let kill = format!("CLIENT KILL ID {}", &recorder.ask("CLIENT ID")[1..]);
+            Resp::connect(cluster, node).expect(&[(&kill, ":1")]);
         },
     ];
     // A worker notices at once, or after its timeout.
