@@ -321,7 +321,10 @@ impl<D: Disk> Server<D> {
         };
         let worst = self.net.unsent_by_client().filter(is_stalled).max_by_key(|it| it.1);
         if let Some((conn, bytes)) = worst {
-            self.admission.memory.closed.count += 1;
+            let holder = [Holder { conn, bytes, is_spared: false }];
+            if let Some(closed) = self.admission.memory.closed.add(&holder, now) {
+                warn!("{closed} clients are closed, because their unread answers fill the store");
+            }
             self.close(conn, &format!("{bytes} bytes of answers are unread"), now);
         }
     }
