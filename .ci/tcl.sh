@@ -12,5 +12,6 @@ need_debian_source redis 7.0.15 4b1dc4ee6d622a09fff9c6777191209750fb5e5a725ef78e
 step "cargo build"
 cargo test --test e2e --no-run
 
+# The suite writes one key after another, and tests no disk. Its syncs would take most of the time.
 step "the suite"
-python3 -B tests/interop/redis/tcl/run.py "$TOOLS/redis-7.0.15" target/debug/srvraft
+TMPDIR=/dev/shm python3 -B tests/interop/redis/tcl/run.py "$TOOLS/redis-7.0.15" target/debug/srvraft

@@ -33,9 +33,9 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 # The longest files come first.
-UNIT_NAMES = """type/list-3 type/list type/zset type/stream type/string hyperloglog expire tracking type/incr type/list-2
-type/hash type/set type/stream-cgroups bitfield bitops geo sort scan keyspace dump multi scripting functions pubsub
-pubsubshard pause acl acl-v2 auth protocol quit other info info-command introspection introspection-2 slowlog
+UNIT_NAMES = """sort type/list-3 type/list type/zset type/stream type/string hyperloglog expire tracking type/incr
+type/list-2 type/hash type/set type/stream-cgroups bitfield bitops geo scan keyspace dump multi scripting functions
+pubsub pubsubshard pause acl acl-v2 auth protocol quit other info info-command introspection introspection-2 slowlog
 latency-monitor lazyfree"""
 UNITS = UNIT_NAMES.split()
 # This notices a file that ends early. A few known tests pass only sometimes.
