@@ -157,13 +157,13 @@ impl Limits {
     }
 
     /// Refuses a change of an index that is too long, or whose definition no node could use.
-    #[cfg(feature = "server")]
     pub fn decode_index_change(&self, command: &[u8]) -> Result<IndexChange, Failure> {
         let bytes_max = u32::try_from(self.command_bytes_max()).unwrap_or(u32::MAX);
         within("command", command.len(), bytes_max)?;
         let change = IndexChange::decode(command).map_err(|malformed| malformed.to_string());
-        let checked = change.and_then(|it| it.added().map(|it| it.parse()).transpose().and(Ok(it)));
-        checked.map_err(|why| refused(FailureCode::Malformed, why))
+        #[cfg(feature = "server")]
+        let change = change.and_then(|it| it.added().map(|it| it.parse()).transpose().and(Ok(it)));
+        change.map_err(|why| refused(FailureCode::Malformed, why))
     }
 
     /// The command that these bytes are, if it passes [`Limits::check`].

@@ -68,7 +68,7 @@ fn needs_present_time(name: &[u8], args: &[&[u8]]) -> bool {
 impl Replay {
     pub fn new(now_ms: u64) -> Self {
         Replay {
-            store: DetachedStore::new(),
+            store: DetachedStore::default(),
             libraries: Vec::new(),
             indexes: SourceIndexes::default(),
             scripts: LoggedScripts::default(),

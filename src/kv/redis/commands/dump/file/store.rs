@@ -19,14 +19,16 @@ pub struct DetachedStore {
     index: Index,
 }
 
-impl DetachedStore {
-    pub fn new() -> Self {
+impl Default for DetachedStore {
+    fn default() -> Self {
         let mut store = Store::scratch();
         store.set_agreed_level(NEWEST_LEVEL);
         store.count_versions_since(Some(0));
         DetachedStore { store, index: 1 }
     }
+}
 
+impl DetachedStore {
     /// The key's database must exist in raftkv.
     pub fn insert(&mut self, saved: SavedKey) {
         if !matches!(&saved.data, Data::Collection(collection) if collection.is_empty()) {
