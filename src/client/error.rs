@@ -138,11 +138,13 @@ impl fmt::Display for ServerReason {
 }
 
 /// Whether a server's message says that the user lacks a permission.
+#[doc(hidden)]
 pub fn is_denial(message: &str) -> bool {
     Cause::NoPermission.is_quoted_in(message)
 }
 
 /// Whether a leader has refused because the store is full.
+#[doc(hidden)]
 pub fn is_store_full(servers: &[ServerReason]) -> bool {
     servers.iter().any(|server| Cause::StoreFull.is_quoted_in(&server.reason))
 }

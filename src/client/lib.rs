@@ -49,9 +49,7 @@ mod users;
 pub use backup::BackupSource;
 pub use changes::{Place, StreamEvent};
 pub use error::{ClientError, ErrorCause, ServerReason, joined};
-#[doc(hidden)]
 pub use error::{is_denial, is_store_full};
-#[doc(hidden)]
 pub use load::Loaded;
 pub use locks::{Candidate, Lock, LockError, LockRequest};
 pub use login::UserPassword;

@@ -12,6 +12,7 @@ use std::rc::Rc;
 
 /// What has become of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[doc(hidden)]
 pub enum Loaded {
     Accepted,
     Refused,
