@@ -21,7 +21,7 @@ use std::time::Duration;
 fn parsed(words: &[&str], env: &[(&str, &str)]) -> Result<(Options, Parsed), String> {
     let env =
         |name: &str| env.iter().find(|(key, _)| *key == name).map(|(_, value)| value.to_string());
-    read(words.iter().map(Into::into), &env, "")
+    read(words.iter().map(Into::into), &env, env!("CARGO_PKG_VERSION"))
 }
 
 fn command(words: &[&str]) -> Parsed {
