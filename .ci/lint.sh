@@ -40,7 +40,7 @@ actionlint
 step "cargo clippy"
 cargo clippy --all-targets --test e2e -- -D warnings
 # With the profile of Cargo.toml, the benchmark reuses its dependencies.
-CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_PROFILE_DEV_LTO=off CARGO_PROFILE_DEV_DEBUG=false \
+CARGO_PROFILE_DEV_LTO=off CARGO_PROFILE_DEV_DEBUG=false \
     cargo clippy --examples --manifest-path bench/Cargo.toml --target-dir target -- -D warnings
 
 step "the client library alone"

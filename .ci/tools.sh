@@ -13,6 +13,8 @@ TOOLS=$PWD/target/tools
 
 # No build is repeated, so incremental state would only cost time.
 export CARGO_INCREMENTAL=0
+# Running all stages takes far longer than compiling them, so more optimisation pays here. Debug assertions stay.
+export CARGO_PROFILE_DEV_OPT_LEVEL=2
 # With the checkout's path among its flags, the static build could not use the dependencies of another checkout.
 export REMAPPED_ROOT=/raftkv
 
