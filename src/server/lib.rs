@@ -57,7 +57,7 @@ use admission::Admission;
 use admission::history::LONG_HISTORY_TIME;
 use declared_users::DeclaredUsers;
 use handlers::redis::held_pops::SETTLE_TICKET;
-use handlers::redis::{AnsweredRun, FileSaves};
+use handlers::redis::{AnsweredRun, FileSaves, SAVE_TICKET};
 use handlers::requests::ReplyTo;
 use handlers::script_runner::ScriptRunner;
 use handlers::users::audit_trail::AuditTrail;
@@ -624,6 +624,9 @@ impl<D: Disk> Server<D> {
             self.handlers.answer_runner(ticket, answer, node, admission);
         } else if ticket == SETTLE_TICKET {
             self.handlers.redis.held_pops.note_settled();
+        } else if ticket == SAVE_TICKET {
+            let files = self.handlers.redis.saves.files.as_mut();
+            files.expect("only its saves have this ticket").barrier.note_answer(&answer);
         } else if ticket == settings::SETTINGS_TICKET {
             self.has_own_write = false;
         } else {

@@ -36,6 +36,7 @@ pub mod tracking;
 pub mod transactions;
 mod write_runs;
 
+pub(crate) use admin::SAVE_TICKET;
 pub(crate) use admin::UnconfirmedPause;
 pub use admin::{FileSaves, Snapshots};
 pub use state::RedisState;

@@ -5,6 +5,7 @@
 //! writes in between.
 
 use super::running_save::{DataVersion, RunningSave, SaveTarget, Space};
+use super::save_barrier::SaveBarrier;
 use super::saves::SaveTimes;
 use log::{info, warn};
 use raftkv_host::stamp::unix_time;
@@ -36,6 +37,7 @@ pub struct FileSaves {
     wanted: FileKinds,
     /// The entry that the next save has to include.
     wanted_index: Index,
+    pub(crate) barrier: SaveBarrier,
     /// See [`RunningSave::lifts_mark`].
     pub(super) next_lifts_mark: bool,
     running: Option<RunningSave>,
@@ -148,6 +150,7 @@ impl FileSaves {
             awaiting_stop: Vec::new(),
             wanted: FileKinds::default(),
             wanted_index: 0,
+            barrier: SaveBarrier::default(),
             next_lifts_mark: false,
             running: None,
             journal: Journal::new(now),
@@ -315,13 +318,29 @@ impl FileSaves {
                 self.running = None;
                 self.end(kinds, is_done.map(|_| version), node, now);
             }
-        } else if self.wanted != FileKinds::default()
-            && has_whole_state(node)
-            && node.machine().applied() >= self.wanted_index
-        {
+        } else if self.wanted != FileKinds::default() {
             // A failed sync before this concerns only a list, which this save writes anew.
-            let kinds = std::mem::take(&mut self.wanted);
-            self.begin(kinds, node, now);
+            self.begin_wanted(node, now);
+        }
+    }
+
+    fn begin_wanted(&mut self, node: &mut Node, now: Instant) {
+        match self.barrier.poll(node) {
+            None => {}
+            Some(Ok(index)) => {
+                self.wanted_index = self.wanted_index.max(index);
+                if has_whole_state(node) && node.machine().applied() >= self.wanted_index {
+                    let kinds = std::mem::take(&mut self.wanted);
+                    self.begin(kinds, node, now);
+                }
+            }
+            Some(Err(why)) => {
+                let kinds = std::mem::take(&mut self.wanted);
+                self.begun += 1;
+                self.end(kinds, Err(io::Error::other(why)), node, now);
+                // A retry must not report success for the same old state.
+                self.barrier.is_needed = true;
+            }
         }
     }
 

@@ -13,6 +13,7 @@ mod replica;
 mod running_save;
 #[cfg(test)]
 mod running_save_tests;
+mod save_barrier;
 mod saves;
 
 pub use file_saves::FileSaves;
@@ -21,6 +22,7 @@ pub use monitor::Monitors;
 pub(crate) use monitor::put_monitor_line;
 pub(crate) use pause::UnconfirmedPause;
 pub use rdb::{RdbOptions, RdbTransfers};
+pub(crate) use save_barrier::SAVE_TICKET;
 pub use saves::{Saves, Snapshots};
 
 use super::RedisHandler;

@@ -227,6 +227,7 @@ impl RedisHandler {
             self.written.max(self.written_earlier).max(context.node.raft().known_commit());
         let Some(files) = &mut context.shared.redis.saves.files else { return 0 };
         files.next_lifts_mark |= lifts_mark;
+        files.barrier.is_needed = true;
         files.want(kinds, written)
     }
 
