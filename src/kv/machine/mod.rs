@@ -927,6 +927,11 @@ impl Machine {
         self.loads.import.as_ref()
     }
 
+    /// For a state that begins another cluster.
+    pub fn forget_users(&mut self) {
+        self.users = Users::default();
+    }
+
     /// Also ends the following, for a backup that begins another cluster.
     pub fn forget_import(&mut self) {
         self.loads.forget_import(&mut self.sessions);

@@ -459,6 +459,32 @@ fn a_copy_of_the_append_only_files_is_current_also_after_snapshots_and_restarts(
     assert_eq!(fs::read(dir.path.join(INCREMENT)).unwrap(), b"");
 }
 
+#[test]
+fn a_copy_of_the_append_only_files_brings_no_logins() {
+    let mut dir = RedisDir::with("unrelated", "");
+    let mut client = dir.serve(&APPEND_ONLY);
+    client.expect(&[("ACL SETUSER contractor on >secret ~* +@all", "+OK")]);
+    append(&dir, &mut client, "saved");
+    append(&dir, &mut client, "only-in-the-journal");
+    let mut copy = copy_of_append_only_files(&dir);
+    copy.serve(&APPEND_ONLY)
+        .expect(&[("GET a", "only-in-the-journal"), ("ACL USERS", "[default]")]);
+}
+
+#[test]
+fn a_journal_whose_data_do_not_fit_is_refused_before_it_is_loaded_whole() {
+    let mut dir = RedisDir::with("unrelated", "");
+    let mut client = dir.serve(&APPEND_ONLY);
+    append(&dir, &mut client, "saved");
+    for key in 0..10 {
+        client.expect(&[(&format!("SETRANGE {key} 9999999 x"), ":10000000")]);
+    }
+    append(&dir, &mut client, "only-in-the-journal");
+    let mut copy = copy_of_append_only_files(&dir);
+    copy.refuses(&["--appendonly", "yes", "--memory-limit", "64MiB"], "do not fit into memory");
+    assert!(!copy.cluster.log(0).contains("keys taken over"));
+}
+
 /// Promise: A copy of the append-only files is never old in silence.
 #[test]
 fn a_copy_from_before_the_first_save_is_refused_once_it_lacks_a_write() {
@@ -678,6 +704,34 @@ fn a_member_saves_but_never_loads() {
     start(&mut cluster).expect(&[("GET a", "shared")]);
     cluster.await_log(0, "is a member of a cluster");
     assert!(Resp::connect(&cluster, 0).ask("SAVE").contains("may be a restore"));
+}
+
+/// Promise: A save has every acknowledged write, or fails.
+#[test]
+fn a_member_that_reaches_no_majority_fails_its_saves_until_it_does() {
+    let mut cluster = Cluster::stopped(3, &["--request-timeout", "2s"]);
+    let dir = cluster.data_dir(0).with_extension("redis");
+    fs::create_dir_all(&dir).unwrap();
+    fs::write(dir.join("redis.conf"), format!("dir {}\n", dir.display())).unwrap();
+    let mut node = cluster.command(0);
+    node.arg(dir.join("redis.conf"));
+    cluster.start_command(0, node);
+    (1..3).for_each(|other| cluster.start_node(other));
+    cluster.await_voters(&[0, 1, 2]);
+    let mut client = Resp::connect(&cluster, 0);
+    (1..3).for_each(|other| cluster.pause(other));
+    // A read lease may outlast the pause.
+    await_condition("a read to fail", || client.ask("GET a").starts_with('-'));
+    assert!(client.ask("SAVE").contains("cannot tell whether it has every write"));
+    assert_eq!(client.ask("BGSAVE"), "+Background saving started");
+    await_condition("its end", || persistence(&mut client, "rdb_bgsave_in_progress") == "0");
+    assert_eq!(persistence(&mut client, "rdb_last_bgsave_status"), "err");
+    assert!(!dir.join("dump.rdb").exists());
+
+    (1..3).for_each(|other| cluster.resume(other));
+    await_condition("a write", || Resp::connect(&cluster, 1).ask("SET a latest") == "+OK");
+    await_condition("a save", || client.ask("SAVE") == "+OK");
+    assert!(String::from_utf8_lossy(&fs::read(dir.join("dump.rdb")).unwrap()).contains("latest"));
 }
 
 #[test]

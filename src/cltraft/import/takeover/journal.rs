@@ -2,7 +2,8 @@
 
 use super::receipt::{cannot, hash_of};
 use crate::backup::history;
-use raftkv_kv::{Loader, Machine};
+use raftkv_kv::{HistoryLimits, Loader, Machine};
+use raftkv_node::check_data_fit;
 use raftkv_takeover::{
     COMMENT_START, JournalReader, JournalRecord, RedisFiles, comment_on_base, is_marked,
 };
@@ -29,20 +30,30 @@ pub(super) fn has_data(files: &RedisFiles) -> Result<bool, String> {
     Ok(is_marked(files) || !base.exists())
 }
 
-pub(super) fn read_state(files: &RedisFiles) -> Result<Machine, String> {
+/// Like every file of Redis, the journal brings no users.
+pub(super) fn read_state(files: &RedisFiles, memory_limit_bytes: usize) -> Result<Machine, String> {
     let (path, base) = (files.journal(), files.part("1.base.rdb"));
-    JournalReader::open(&path).and_then(replay).map_err(|error| {
+    let replayed = JournalReader::open(&path).and_then(|it| replay(it, memory_limit_bytes));
+    let mut machine = replayed.map_err(|error| {
+        if error.kind() == io::ErrorKind::OutOfMemory {
+            return error.to_string();
+        }
         format!(
             "{}. To do without the writes since the last save, use {} as {}",
             cannot("load", &path, &error),
             base.display(),
             files.dbfilename
         )
-    })
+    })?;
+    machine.forget_users();
+    Ok(machine)
 }
 
-fn replay(mut reader: JournalReader) -> io::Result<Machine> {
-    let (mut loader, mut machine) = (Loader::default(), Machine::default());
+fn replay(mut reader: JournalReader, memory_limit_bytes: usize) -> io::Result<Machine> {
+    // The new cluster begins without a history of changes.
+    let no_history = HistoryLimits::fixed(0);
+    let (mut loader, mut machine) = (Loader::with_history(no_history), Machine::default());
+    machine.set_history_limits(no_history);
     let damaged = |what: &dyn ToString| io::Error::other(what.to_string());
     while let Some(record) = reader.next_record()? {
         match record {
@@ -60,6 +71,9 @@ fn replay(mut reader: JournalReader) -> io::Result<Machine> {
                 }
             }
         }
+        let bytes = loader.stored_bytes() + machine.store().stored_bytes();
+        check_data_fit(bytes, bytes, memory_limit_bytes)
+            .map_err(|why| io::Error::new(io::ErrorKind::OutOfMemory, why))?;
     }
     if machine.membership().is_empty() {
         return Err(damaged(&"it is cut short"));

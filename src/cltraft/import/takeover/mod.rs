@@ -58,7 +58,11 @@ fn run(plan: &TakeoverPlan) -> Result<(), CliError> {
     let has_journal = source == files.manifest()
         && source::has_own_form(files)
         && journal::has_data(files).map_err(CliError::Input)?;
-    let machine = if has_journal { journal::read_state(files) } else { read_state(&source, plan) };
+    let machine = if has_journal {
+        journal::read_state(files, plan.memory_limit_bytes)
+    } else {
+        read_state(&source, plan)
+    };
     let mut machine = machine.map_err(CliError::Input)?;
     let filled = machine.store().databases().filter(|(_, store)| store.key_count() > 0);
     if let Some((db, _)) = filled.last().filter(|(db, _)| usize::from(*db) >= plan.databases) {
