@@ -8,6 +8,7 @@ mod no_proxy;
 mod settings;
 mod xml;
 
+use super::format::ObjectName;
 use super::target::{PutError, Target, VisitPage};
 use credentials::{CredentialCache, Credentials};
 use http::{CONCURRENCY, HttpAnswer, HttpClient, HttpRequest};
@@ -15,6 +16,7 @@ use md5::{Digest, Md5};
 use raftkv_util::base64;
 use rusty_s3::{Bucket, Method, UrlStyle, signing};
 use settings::{Profile, amazon_endpoint, variable};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard};
 use url::{Host, Url};
 
@@ -23,6 +25,9 @@ const SIGNED_FOR_SECONDS: u64 = 15 * 60;
 const DEFAULT_REGION: &str = "us-east-1";
 /// How often one request is signed again: for another region, another host or newer credentials.
 const SIGNATURES_MAX: usize = 6;
+
+const UNORDERED: &str = "does not list its objects in the order of their names, which an archive needs. \
+    Use a bucket that does, or copy the objects into a directory";
 
 pub(super) struct S3Target {
     name: String,
@@ -36,6 +41,9 @@ pub(super) struct S3Target {
     encryption: Vec<(&'static str, String)>,
     /// An answer may correct it.
     region: Mutex<String>,
+    /// A full page has shown that the store lists in the order of names. Until then each listing begins
+    /// at the start, because `start-after` would hide objects of a store with another order.
+    is_ordered: AtomicBool,
     credentials: CredentialCache,
     http: HttpClient,
 }
@@ -113,6 +121,7 @@ impl S3Target {
                 .filter(|it| !it.is_empty())
                 .flat_map(|it| [it, "/"])
                 .collect(),
+            is_ordered: AtomicBool::new(false),
             endpoint: profile.endpoint("s3"),
             has_own_host: has_own_host(&profile, name)?,
             encryption: encryption_headers(),
@@ -194,19 +203,31 @@ impl Target for S3Target {
     fn list(&self, after: &str, visit: VisitPage<'_>) -> Result<(), String> {
         let prefix = self.prefix.as_str();
         let (mut last_key, mut token) = (format!("{prefix}{after}"), None::<String>);
+        let mut listed = String::new();
         loop {
+            let skips = token.is_none() && last_key != prefix && self.is_ordered.load(Relaxed);
             let query = [
                 ("continuation-token", token.as_deref().unwrap_or_default()),
                 ("delimiter", "/"),
                 ("list-type", "2"),
                 ("prefix", prefix),
-                ("start-after", if token.is_some() || last_key == prefix { "" } else { &last_key }),
+                ("start-after", if skips { &last_key } else { "" }),
             ];
             let query: Vec<_> = query.into_iter().filter(|(_, value)| !value.is_empty()).collect();
             let answer =
                 self.call(&S3Request { query: &query, ..S3Request::new(Method::Get, "") })?;
             let unreadable = |why: &str| format!("the listing of the bucket cannot be read: {why}");
             let mut page = xml::page(&answer).map_err(|why| unreadable(&why))?;
+            let names = page.objects.iter().filter_map(|it| it.name.strip_prefix(prefix));
+            let own = names.filter(|name| ObjectName::parse(name).is_some());
+            let earlier = Some(listed.as_str()).filter(|_| token.is_some());
+            if !earlier.into_iter().chain(own.clone()).is_sorted() {
+                return Err(format!("s3://{} {UNORDERED}", self.name));
+            }
+            if let Some(name) = own.last() {
+                listed = name.to_owned();
+            }
+            self.is_ordered.fetch_or(page.is_truncated, Relaxed);
             // Some stores ignore where a listing should begin.
             page.objects.retain(|it| it.name > last_key && it.name.starts_with(prefix));
             match page.objects.iter().map(|it| &it.name).max() {

@@ -33,6 +33,26 @@ fn assert_works(archive: &Archive, meanwhile: impl FnOnce()) {
     client.expect(&[("MGET a b", "[1 2]")]);
 }
 
+#[test]
+fn a_bucket_that_lists_out_of_order_restores_nothing() {
+    let bucket = Bucket::start(None, |_| None);
+    assert_works(&bucket.archive(&KEYS), || ());
+    let objects = bucket.objects.lock().unwrap().clone();
+    let entry = |(key, object): (&String, &Vec<u8>)| {
+        format!("<Contents><Key>{key}</Key><Size>{}</Size></Contents>", object.len())
+    };
+    let listing: String = objects.iter().rev().map(entry).collect();
+    let unordered = Bucket::start(None, move |request| {
+        let page = format!("<ListBucketResult>{listing}</ListBucketResult>");
+        request.key.is_empty().then(|| Answer::of(page))
+    });
+    *unordered.objects.lock().unwrap() = objects;
+    let (cluster, mut client) = single_node(&[]);
+    let (status, errors) = unordered.archive(&KEYS).run(&cluster, "restore", &[]);
+    assert!(status != Some(0) && errors.contains("in the order of their names"), "{errors}");
+    client.expect(&[("DBSIZE", ":0")]);
+}
+
 fn is_signed_by(request: &Request, key: &str) -> bool {
     request.field("X-Amz-Credential").starts_with(&format!("{key}/"))
 }
