@@ -73,7 +73,7 @@ const TABLE: &[(&str, Meaning)] = &[
     ("notify-keyspace-events",
         Live(|it| Notifications::parse(it.as_bytes()).map(Setting::Notifications))),
     ("protected-mode", Live(|it| switch(it).map(Setting::ProtectedMode))),
-    ("rdbcompression", Live(|it| switch(it).map(Setting::RdbCompression))),
+    ("rdbcompression", Live(|it| compression(it).map(Setting::RdbCompression))),
     ("save", Live(|it| save_points(it).map(Setting::SavePoints))),
     ("shutdown-on-sigint", Live(|it| shutdown_options(it).map(Setting::SavesAtSigint))),
     ("shutdown-on-sigterm", Live(|it| shutdown_options(it).map(Setting::SavesAtSigterm))),
@@ -188,6 +188,10 @@ const TABLE: &[(&str, Meaning)] = &[
       oom-score-adj-values prefetch-batch-max-size proc-title-template server-cpulist server_cpulist \
       set-proc-title slowlog-entry-max-argc slowlog-entry-max-string-len syslog-enabled \
       syslog-facility syslog-ident vset-force-single-threaded-execution", NoEffect),
+    // Redis 8.10 lays hashes out with these, and Valkey 9.2 tunes its replication.
+    ("hash-max-template-entries hash-min-template-entries hash-rdb-load-max-template-entries \
+      hash-rdb-load-min-template-entries hash-rdb-load-template-disassembly-threshold \
+      off-cpu-tracking repl-compression repl-throttling-enabled", NoEffect),
     // What these would allow does not exist.
     ("backup-sealed-ttl backupdirname enable-debug-command enable-module-command \
       enable-protected-configs", NoEffect),
@@ -287,6 +291,12 @@ fn switch(text: &str) -> Result<bool, String> {
         "no" => Ok(false),
         _ => Err("argument must be 'yes' or 'no'".to_owned()),
     }
+}
+
+/// Valkey also names algorithms. A node writes only LZF, which every server reads.
+fn compression(text: &str) -> Result<bool, String> {
+    let is_algorithm = ["lzf", "lz4", "zstd"].iter().any(|it| text.eq_ignore_ascii_case(it));
+    if is_algorithm { Ok(true) } else { switch(text) }
 }
 
 fn log_level(text: &str) -> Result<LevelFilter, String> {

@@ -10,6 +10,10 @@ const STOCK_LINES: &[(&str, &str)] = &[
     ("always-show-logo aof-timestamp-enabled dual-channel-replication-enabled \
       no-appendfsync-on-rewrite oom-score-adj rdb-del-sync-files repl-disable-tcp-nodelay \
       repl-diskless-sync", "no"),
+    ("off-cpu-tracking", "yes"),
+    ("repl-compression repl-throttling-enabled", "no"),
+    ("hash-max-template-entries hash-min-template-entries hash-rdb-load-max-template-entries \
+      hash-rdb-load-min-template-entries hash-rdb-load-template-disassembly-threshold", "0"),
     (LAZY_FREEING, "no"),
     (LAZY_FREEING, "yes"),
     ("backup-sealed-ttl list-compress-depth repl-diskless-sync-max-replicas", "0"),

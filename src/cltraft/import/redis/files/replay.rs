@@ -25,6 +25,8 @@ pub(super) const EARLIEST_MS: u64 = 1;
 const NO_WRITE: &str = "it is no write that the import can replay";
 const UNCERTAIN_FILTER: &str = "what its filter selects depends on the patch level of Redis's JSON \
     module. Run BGREWRITEAOF in Redis, and take the new files";
+const NO_EFFECT: &str = "it changes nothing here, but Redis may have created the members of its path. \
+    Run BGREWRITEAOF in Redis, and take the new files";
 pub(super) const REWRITE_IF_REMOVED: &str =
     "If Redis no longer has such data, run BGREWRITEAOF there, and take the new files";
 
@@ -63,6 +65,12 @@ fn needs_present_time(name: &[u8], args: &[&[u8]]) -> bool {
     };
     let mut pairs = options.windows(2).take_while(|pair| !is(pair[0], &["fields"]));
     pairs.any(|pair| is(pair[0], &["ex", "px"]) && number(pair[1]).is_some())
+}
+
+/// Such a command replies null only if a path has no parent, which Redis 8.12 can be set to create.
+fn is_unconditional_json_write(words: &[&[u8]]) -> bool {
+    let has_condition = || words.iter().skip(4).any(|word| is(word, &["nx", "xx"]));
+    is(words[0], &["json.merge", "json.mset"]) || (is(words[0], &["json.set"]) && !has_condition())
 }
 
 impl Replay {
@@ -190,6 +198,9 @@ impl Replay {
         }
         match reply.strip_prefix(b"-") {
             Some(error) => Err(String::from_utf8_lossy(error.trim_ascii_end()).into_owned()),
+            None if reply == b"$-1\r\n" && is_unconditional_json_write(words) => {
+                Err(NO_EFFECT.into())
+            }
             None => Ok(()),
         }
     }
@@ -303,6 +314,15 @@ mod tests {
                 execute(&mut replay, line).is_err_and(|it| it.contains("BGREWRITEAOF")),
                 "{line}"
             );
+        }
+    }
+
+    #[test]
+    fn a_write_to_a_path_whose_parent_redis_has_created_stops_the_replay() {
+        let mut replay = Replay::new(1000);
+        assert_eq!(execute(&mut replay, "JSON.SET k $ {}"), Ok(()));
+        for line in ["JSON.SET k $.a.b 1", "JSON.MERGE k $.a.b 1", "JSON.MSET k $.c 1 k $.a.b 1"] {
+            assert!(execute(&mut replay, line).is_err(), "{line}");
         }
     }
 

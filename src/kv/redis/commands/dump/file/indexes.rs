@@ -11,7 +11,7 @@
 //!
 //! An optional string follows a 1, and is otherwise a 0. All strings but stop words and separators end
 //! with a zero byte. The version is 21 in Redis Stack 6.2, 23 in 7.2 and 7.4, 24 in Redis 8.0, 25 in
-//! 8.2 and 8.4, 26 in 8.8, and 27 in 8.10.
+//! 8.2 and 8.4, 26 in 8.8, 27 in 8.10, and 29 in 8.12.
 
 use super::module_state::{ModuleState, ModuleValue, SEARCH_TYPE};
 use crate::{Alias, Definitions, IndexChange, SavedIndex};
@@ -22,13 +22,15 @@ use raftkv_search::{
 };
 use std::ops::RangeInclusive;
 
-const READ_VERSIONS: RangeInclusive<u64> = 21..=27;
+const READ_VERSIONS: RangeInclusive<u64> = 21..=29;
 const WRITTEN_VERSION: u64 = 25;
 /// The last version with the capacities of vector fields, and without their epsilon.
 const VERSION_OF_CAPACITIES: u64 = 24;
 /// The first versions with the flag for indexing all keys, and with that for reranking.
 const VERSION_OF_INDEX_ALL: u64 = 24;
 const VERSION_OF_RERANKING: u64 = 27;
+/// The first version with the two numbers that say how Redis compresses an HNSW field in its memory.
+const VERSION_OF_QUANTIZATION: u64 = 28;
 
 const BEFORE_KEYS: u64 = 1;
 /// The place of a field that is not sortable, and the time to live of an index without one.
@@ -313,6 +315,7 @@ impl<'a> RecordReader<'a> {
         let (m, ef_construction, ef_runtime) = (self.number()?, self.number()?, self.number()?);
         let saved = if self.version > VERSION_OF_CAPACITIES { self.double()? } else { 0.0 };
         let epsilon = Some(saved).filter(|it| *it > 0.0).unwrap_or(DEFAULT_EPSILON);
+        self.skip(2 * usize::from(self.version >= VERSION_OF_QUANTIZATION))?;
         self.skip(usize::from(self.version >= VERSION_OF_RERANKING))?;
         Some(Algorithm::Hnsw { m, ef_construction, ef_runtime, epsilon })
     }
@@ -524,6 +527,18 @@ mod tests {
     }
 
     #[test]
+    fn the_record_of_redis_8_12_is_read() {
+        let definitions = defined("i SCHEMA v VECTOR HNSW 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2");
+        let mut state = record_of(&definitions).unwrap();
+        // The quantization, the size of its sample and the flag for reranking follow the epsilon.
+        let next = state.values.iter().position(|it| matches!(it, Double(_))).unwrap() + 1;
+        state.values.splice(next..next, [Number(0), Number(10_240), Number(1)]);
+        state.version = 29;
+        let created = IndexChange::Create(definitions.get(b"i").unwrap().clone());
+        assert_eq!(read(&state), [SearchItem::Change(created)]);
+    }
+
+    #[test]
     fn the_records_of_redis_8_0_and_redis_stack_are_read() {
         let definitions = defined("i SCHEMA v VECTOR HNSW 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2");
         let mut state = record_of(&definitions).unwrap();
@@ -555,8 +570,8 @@ mod tests {
         let end = state.values.len() - 1;
         state.values[end - 3] = Number(4);
         assert!(named(&state)[0].ends_with("\"i\": raftkv does not support its LANGUAGE"));
-        state.version = 28;
-        assert!(named(&state)[0].contains("has the unknown version 28, and raftkv reads 21 to 27"));
+        state.version = 30;
+        assert!(named(&state)[0].contains("has the unknown version 30, and raftkv reads 21 to 29"));
         state.version = WRITTEN_VERSION;
         while state.values.pop().is_some() {
             assert!(named(&state)[0].contains("of version 25 makes no sense"));
