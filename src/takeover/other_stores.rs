@@ -1,10 +1,51 @@
+//! A second store never begins in silence beside a first.
+//!
 //! `dbfilename` and `appendfilename` name the node's directory, because several servers may share `dir`.
-//! So a changed setting looks like a second server, unless the first one runs.
+//! So a changed setting looks like a second server, unless the first one runs. And `srvraft` has another
+//! default directory than `redis-server`.
 
-use raftkv_config::DATA_SUBDIRECTORY;
-use raftkv_wal::{FileDisk, WalError};
+use raftkv_config::{Config, DATA_SUBDIRECTORY};
+use raftkv_wal::{Disk, FileDisk, WalError, holds_log, holds_snapshot};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// The directories in `dir` that a node in the place of a Redis may have made.
+fn subdirectories_in(dir: &Path) -> impl Iterator<Item = PathBuf> {
+    let is_store = |entry: &fs::DirEntry| {
+        let name = entry.file_name();
+        let rest = name.to_str().and_then(|it| it.strip_prefix(DATA_SUBDIRECTORY));
+        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
+    };
+    fs::read_dir(dir).into_iter().flatten().flatten().filter(is_store).map(|entry| entry.path())
+}
+
+fn has_unused_data(path: &Path) -> bool {
+    let names = FileDisk::open_existing(path).ok().and_then(|disk| disk.list().ok());
+    names.is_some_and(|names| holds_log(&names) || holds_snapshot(&names))
+}
+
+/// Fails if a new store would begin in the default directory of one program, while that of the other
+/// has data. In an image, `data` is the volume, in which `redis-server` works.
+#[cold]
+pub(super) fn check_defaults(config: &Config, dir: &Path) -> Result<(), String> {
+    let own = &config.data_dir;
+    let of_srvraft = Path::new("data").join(&config.name);
+    let others: Vec<PathBuf> = if own.exists() {
+        Vec::new()
+    } else if *own == of_srvraft {
+        [".", "data"].into_iter().flat_map(|it| subdirectories_in(Path::new(it))).collect()
+    } else if own.parent() == Some(dir) {
+        vec![dir.join(of_srvraft), dir.join(&config.name)]
+    } else {
+        Vec::new()
+    };
+    let Some(other) = others.iter().find(|it| has_unused_data(it)) else { return Ok(()) };
+    let (own, other) = (own.display(), other.display());
+    Err(format!(
+        "{other} has the data of a node. To go on with them, add --data-dir {other}. To begin a second \
+         store, run: mkdir -p {own}"
+    ))
+}
 
 /// Fails if a new store would begin in `dir` beside one that no server uses.
 #[cold]
@@ -12,16 +53,11 @@ pub(super) fn check(dir: &Path, data_dir: &Path) -> Result<(), String> {
     if data_dir.exists() || data_dir.parent() != Some(dir) {
         return Ok(());
     }
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let names: Vec<_> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
     // For a restore, the store is moved to such a name.
     let moved = format!("{}.", data_dir.file_name().unwrap_or_default().display());
-    let is_store = |name: &&String| {
-        let rest = name.strip_prefix(DATA_SUBDIRECTORY);
-        rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
-            && !name.starts_with(&moved)
-    };
-    for other in names.iter().filter(is_store).map(|name| dir.join(name)) {
+    let is_moved =
+        |path: &Path| path.file_name().is_some_and(|it| it.to_string_lossy().starts_with(&moved));
+    for other in subdirectories_in(dir).filter(|path| !is_moved(path)) {
         let opened = FileDisk::open_existing(&other);
         if !matches!(opened, Err(WalError::InUse { .. } | WalError::Foreign { .. })) {
             let (own, other) = (data_dir.display(), other.display());

@@ -283,6 +283,14 @@ fn without_cltraft_only_a_node_that_has_data_starts() {
 }
 
 #[test]
+fn the_new_settings_of_redis_8_12_and_valkey_9_2_are_taken() {
+    let lines = "hash-rdb-load-min-template-entries 0\nhash-rdb-load-max-template-entries 0\n\
+        hash-rdb-load-template-disassembly-threshold 0\nrdbcompression zstd\n";
+    let mut dir = RedisDir::with("redis.conf", lines);
+    dir.serve(&["redis.conf"]).expect(&[("CONFIG GET rdbcompression", "[rdbcompression yes]")]);
+}
+
+#[test]
 fn servers_that_share_a_directory_have_a_store_each() {
     let mut dir = RedisDir::with("a.rdb", rdb(&[("n", "10")]));
     dir.serve(&["--dbfilename", "a.rdb"]).expect(&[("INCR n", ":11")]);
@@ -297,6 +305,23 @@ fn servers_that_share_a_directory_have_a_store_each() {
     }
     dir.serve(&["--dbfilename", "a.rdb"]).expect(&[("INCR n", ":12")]);
     dir.serve(&["--dbfilename", "dump.rdb"]).expect(&[("INCR n", ":2")]);
+}
+
+#[test]
+fn neither_program_begins_an_empty_store_beside_that_of_the_other() {
+    let mut dir = RedisDir::with("unrelated", "");
+    dir.serve(&[]).expect(&[("SET order paid", "+OK")]);
+    dir.cluster.kill(0);
+    let mut node = Command::new(SRVRAFT);
+    node.env_clear().current_dir(&dir.path).args(["raft-0", "--listen", &dir.cluster.address(0)]);
+    dir.cluster.start_command(0, node);
+    assert_eq!(dir.cluster.await_exit(0).code(), Some(1));
+    assert!(dir.cluster.log(0).contains("To go on with them, add --data-dir ./raftkv."));
+
+    fs::create_dir(dir.path.join("data")).unwrap();
+    fs::rename(dir.path.join("raftkv"), dir.path.join("data/raft-0")).unwrap();
+    dir.refuses(&[], "data/raft-0 has the data of a node");
+    dir.serve(&["--data-dir", "data/raft-0"]).expect(&[("GET order", "paid")]);
 }
 
 #[test]
