@@ -219,12 +219,12 @@ impl Target for S3Target {
             let unreadable = |why: &str| format!("the listing of the bucket cannot be read: {why}");
             let mut page = xml::page(&answer).map_err(|why| unreadable(&why))?;
             let names = page.objects.iter().filter_map(|it| it.name.strip_prefix(prefix));
-            let own = names.filter(|name| ObjectName::parse(name).is_some());
-            let earlier = Some(listed.as_str()).filter(|_| token.is_some());
+            let mut own = names.filter(|name| ObjectName::parse(name).is_some());
+            let earlier = token.is_some().then_some(listed.as_str());
             if !earlier.into_iter().chain(own.clone()).is_sorted() {
                 return Err(format!("s3://{} {UNORDERED}", self.name));
             }
-            if let Some(name) = own.last() {
+            if let Some(name) = own.next_back() {
                 listed = name.to_owned();
             }
             self.is_ordered.fetch_or(page.is_truncated, Relaxed);
