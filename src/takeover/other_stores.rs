@@ -7,6 +7,7 @@
 use raftkv_config::{Config, DATA_SUBDIRECTORY};
 use raftkv_wal::{Disk, FileDisk, WalError, holds_log, holds_snapshot};
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 /// The directories in `dir` that a node in the place of a Redis may have made.
@@ -19,7 +20,11 @@ fn subdirectories_in(dir: &Path) -> impl Iterator<Item = PathBuf> {
     fs::read_dir(dir).into_iter().flatten().flatten().filter(is_store).map(|entry| entry.path())
 }
 
+/// The two images run as different users, so a directory that cannot be read counts.
 fn has_unused_data(path: &Path) -> bool {
+    if fs::read_dir(path).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied) {
+        return true;
+    }
     let names = FileDisk::open_existing(path).ok().and_then(|disk| disk.list().ok());
     names.is_some_and(|names| holds_log(&names) || holds_snapshot(&names))
 }
@@ -33,7 +38,9 @@ pub(super) fn check_defaults(config: &Config, dir: &Path) -> Result<(), String> 
     let others: Vec<PathBuf> = if own.exists() {
         Vec::new()
     } else if *own == of_srvraft {
-        [".", "data"].into_iter().flat_map(|it| subdirectories_in(Path::new(it))).collect()
+        let is_of_member = |path: &Path| config.members.values().any(|it| path.ends_with(&it.name));
+        let found = [".", "data"].into_iter().flat_map(|it| subdirectories_in(Path::new(it)));
+        found.filter(|path| !is_of_member(path)).collect()
     } else if own.parent() == Some(dir) {
         vec![dir.join(of_srvraft), dir.join(&config.name)]
     } else {

@@ -719,9 +719,10 @@ fn a_member_that_reaches_no_majority_fails_its_saves_until_it_does() {
     (1..3).for_each(|other| cluster.start_node(other));
     cluster.await_voters(&[0, 1, 2]);
     let mut client = Resp::connect(&cluster, 0);
+    client.expect(&[("SET a old", "+OK")]);
     (1..3).for_each(|other| cluster.pause(other));
     // A read lease may outlast the pause.
-    await_condition("a read to fail", || client.ask("GET a").starts_with('-'));
+    await_condition("a read to fail", || Resp::connect(&cluster, 0).ask("GET a").starts_with('-'));
     assert!(client.ask("SAVE").contains("cannot tell whether it has every write"));
     assert_eq!(client.ask("BGSAVE"), "+Background saving started");
     await_condition("its end", || persistence(&mut client, "rdb_bgsave_in_progress") == "0");
