@@ -109,7 +109,8 @@ install_debian_source() {
 need_crate() { cached "$TOOLS/$1" "$2 $(compilers)" install_crate "$@"; }
 
 install_crate() {
-    CARGO_PROFILE_DEV_DEBUG=0 cargo install --quiet --debug --locked --root "$1" --version "$3" "$2"
+    CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_DEV_OPT_LEVEL=0 \
+        cargo install --quiet --debug --locked --root "$1" --version "$3" "$2"
 }
 
 # The commit of the newest release, whose programs work with those of this version.

@@ -58,7 +58,7 @@ WORLDS
 }
 
 # A replica among Byzantine nodes.
-search_liars() { LIARS_SEED=$SEED LIARS_RUNS=200000 tests --test core -- replica::liars; }
+search_liars() { LIARS_SEED=$SEED LIARS_RUNS=200000 tests --profile sim --test core -- replica::liars; }
 
 # All tests beside a busy loop on each core, shuffled, and with other numbers of threads and settings of the
 # allocator. That exposes the ones that depend on timing, addresses or their neighbours.

@@ -27,7 +27,7 @@ jobs:
     container:
       image: rust:1.100-bookworm
       # The tests make namespaces, use IPv6 on loopback, and need a process 1 that reaps orphans.
-      options: --privileged --init --sysctl net.ipv6.conf.all.disable_ipv6=0
+      options: --privileged --init --shm-size 4g --sysctl net.ipv6.conf.all.disable_ipv6=0
     steps:
       - uses: actions/checkout@v5
         with:

@@ -303,7 +303,10 @@ impl Log for Harmless {
     fn log(&self, record: &Record) {
         if self.enabled(record.metadata()) {
             // Lines name the crates as modules of one: `raftkv::net`.
-            let target = record.target().replacen("raftkv_", "raftkv::", 1);
+            let target = match record.target() {
+                module_path!() => "srvraft".to_owned(),
+                target => target.replacen("raftkv_", "raftkv::", 1),
+            };
             let head = format!("{:<5} [{target}]", record.level());
             let line = dressed(&head, &record.args().to_string());
             logging::stderr().say(&line);

@@ -131,5 +131,24 @@ fn the_map_names_every_crate_and_no_other() {
     let mapped: BTreeSet<&str> = rows.map(|(directory, _)| directory).collect();
     let top = listed("src");
     let directories = top.iter().filter(|(_, is_folder)| *is_folder).map(|(name, _)| name.as_str());
+    let directories = directories.filter(|name| *name != "proptest-regressions");
     assert_eq!(mapped, directories.collect(), "ARCHITECTURE.md, the map");
+}
+
+/// Cargo only keeps the order between crates.
+#[test]
+fn the_parts_of_the_server_use_only_earlier_ones() {
+    let (sources, mut found) = (sources(), Vec::new());
+    for (part, later) in [
+        ("admission", &["handlers", "peers", "observe"][..]),
+        ("handlers", &["peers", "observe"]),
+        ("peers", &["handlers", "observe"]),
+    ] {
+        let is_in_part = |it: &&Source| it.path.starts_with(&format!("src/server/{part}/"));
+        for Source { path, text } in sources.iter().filter(is_in_part) {
+            let is_used = |name: &&&str| text.contains(&format!("use crate::{name}"));
+            found.extend(later.iter().filter(is_used).map(|name| format!("{path} uses {name}")));
+        }
+    }
+    none("the order in ARCHITECTURE.md", &found);
 }

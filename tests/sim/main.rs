@@ -47,7 +47,7 @@
 //! export RUSTFLAGS='-C instrument-coverage -Z coverage-options=branch'
 //! SIM_SEED=1 SIM_RUNS=250 cargo test --test sim clusters
 //! llvm-profdata merge -o target/sim.profdata target/sim.profraw
-//! sim=$(ls -t target/coverage/debug/build/raftkv/*/out/sim-* | grep -v '\.' | head -n 1)
+//! sim=$(ls -t target/coverage/debug/build/raftkv-sim/*/out/sim-* | grep -v '\.' | head -n 1)
 //! llvm-cov report --show-branch-summary --instr-profile=target/sim.profdata "$sim" src/raft src/node
 //! ```
 
