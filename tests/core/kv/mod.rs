@@ -293,10 +293,11 @@ fn time_condition() -> impl Strategy<Value = TimeCondition> {
     ])
 }
 
+/// Without the boxes, unoptimised code would copy its values on the stack until that overflows.
 pub fn op() -> impl Strategy<Value = Op> {
     let watched = prop::collection::vec((key(), 0..6u64), 0..2);
     let part =
-        prop_oneof![3 => single_op().prop_map(Part::Write), 2 => read().prop_map(Part::Read)]
+        prop_oneof![3 => single_op().boxed().prop_map(Part::Write), 2 => read().prop_map(Part::Read)]
             .prop_filter("only leaders remove what is due", |part| {
                 !matches!(part, Part::Write(Op::RemoveExpired(..)))
             });
@@ -307,9 +308,10 @@ pub fn op() -> impl Strategy<Value = Op> {
     )
         .prop_map(|(watched, bytes_max, parts)| Together::new(watched, bytes_max, parts));
     prop_oneof![
-        6 => single_op(),
+        6 => single_op().boxed(),
         1 => (stamp(), together).prop_map(|(stamp, together)| Op::Transaction(stamp, together)),
     ]
+    .boxed()
 }
 
 fn read() -> impl Strategy<Value = ReadOp> {
