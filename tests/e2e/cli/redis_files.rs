@@ -476,12 +476,12 @@ fn a_journal_whose_data_do_not_fit_is_refused_before_it_is_loaded_whole() {
     let mut dir = RedisDir::with("unrelated", "");
     let mut client = dir.serve(&APPEND_ONLY);
     append(&dir, &mut client, "saved");
-    for key in 0..10 {
+    for key in 0..12 {
         client.expect(&[(&format!("SETRANGE {key} 9999999 x"), ":10000000")]);
     }
     append(&dir, &mut client, "only-in-the-journal");
     let mut copy = copy_of_append_only_files(&dir);
-    copy.refuses(&["--appendonly", "yes", "--memory-limit", "64MiB"], "do not fit into memory");
+    copy.refuses(&["--appendonly", "yes", "--memory-limit", "96MiB"], "do not fit into memory");
     assert!(!copy.cluster.log(0).contains("keys taken over"));
 }
 

@@ -313,7 +313,9 @@ fn neither_program_begins_an_empty_store_beside_that_of_the_other() {
     dir.serve(&[]).expect(&[("SET order paid", "+OK")]);
     dir.cluster.kill(0);
     let mut node = Command::new(SRVRAFT);
-    node.env_clear().current_dir(&dir.path).args(["raft-0", "--listen", &dir.cluster.address(0)]);
+    let address = dir.cluster.address(0);
+    node.env_clear().current_dir(&dir.path);
+    node.args(["raft-0", "--listen", &address, "--peers", &format!("raft-0={address}")]);
     dir.cluster.start_command(0, node);
     assert_eq!(dir.cluster.await_exit(0).code(), Some(1));
     assert!(dir.cluster.log(0).contains("To go on with them, add --data-dir ./raftkv."));
