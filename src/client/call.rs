@@ -1,7 +1,7 @@
 //! One request, until it is answered or given up: attempts, rounds and pauses.
 
 use super::connection::{Dial, Lost, ServerConnection};
-use super::patience::Patience;
+use super::patience::{Patience, Recipient};
 use super::{
     CONNECTIONS_MAX, Client, ClientError, ErrorCause, LeaderChange, ToldLeader, parse_address,
 };
@@ -18,7 +18,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// eighth to the length of an election.
 const PAUSE_FRACTION: u32 = 8;
 /// The most by which the timeouts of an attempt are multiplied while every server is too slow for them.
-const BACKOFF_MAX: u32 = 8;
+pub(super) const BACKOFF_MAX: u32 = 8;
 /// The longest address accepted from a server, in bytes. A DNS name has up to 255.
 const ADDRESS_BYTES_MAX: usize = 300;
 /// How many characters of a server's message are shown.
@@ -221,8 +221,10 @@ impl Client {
         }
         let Client { config, pause, .. } = self;
         let mut stop = || pause(Duration::ZERO).is_break();
-        let dial = config.dial();
-        let mut patience = Patience::new(call.deadline, &mut stop).towards(server, &dial);
+        let dial = Dial { cluster_id: self.cluster_id, ..config.dial() };
+        let node = connection.welcome.node;
+        let recipient = Recipient { address: server, node, servers: &config.servers, dial: &dial };
+        let mut patience = Patience::new(call.deadline, &mut stop).towards(recipient);
         let timeout = config.request_timeout.saturating_mul(call.backoff);
         let reply = connection.ask(body, timeout, &mut patience);
         call.deadline = patience.total;
@@ -354,7 +356,7 @@ fn unasked(what: &str) -> Lost {
     Lost { sent: true, ..Lost::new(format!("answered with {what} instead")) }
 }
 
-fn leader_of(answer: &Answer) -> Option<NodeId> {
+pub(super) fn leader_of(answer: &Answer) -> Option<NodeId> {
     match answer {
         Answer::Value { leader, .. }
         | Answer::Written { leader, .. }

@@ -112,8 +112,8 @@ pub struct ClientConfig {
     pub connect_timeout: Duration,
     /// The client gives up an attempt when no byte has moved for this long. It should be longer than
     /// several fsyncs of a slow disk. Repeating a write too early does no harm, but costs the
-    /// repetition. A long request may still be on its way after this time, so the client waits on for as
-    /// long as its server greets a second connection. While no server answers at all, this limit and
+    /// repetition. A long request may still be on its way or in work after this time, so the client
+    /// waits on unless another server leads by then. While no server answers at all, this limit and
     /// `connect_timeout` double in each round, up to eight times their length.
     pub request_timeout: Duration,
     /// The observer gets [`LeaderChange::NoLeader`] when no server has answered for this long, so that

@@ -8,13 +8,18 @@ use super::connection::{RedisConnection, Reply};
 use super::follow::writes::Batch;
 use crate::command_line::import::Endpoint;
 use crate::complain;
+use crate::import::socket::in_words;
 use raftkv_client::{Client, ClientConfig, parse_address};
 use raftkv_kv::NO_LIBRARY;
+use std::io::ErrorKind;
 use std::thread;
 use std::time::Duration;
 
 /// A leader that is silent for so long may have been replaced.
 const LEADER_SILENCE_MAX: Duration = Duration::from_secs(5);
+/// Sending a long transaction again would only add to the work of a slow leader. So for each of these
+/// parts of it, a leader that still leads may be silent once more.
+const BYTES_PER_SILENCE: usize = 16 * 1024;
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// Errors after which another attempt may succeed.
@@ -69,6 +74,8 @@ fn accepted(reply: Reply, what: impl FnOnce() -> String) -> Result<Reply, Failur
 pub(super) struct Session {
     config: ClientConfig,
     leader: Option<RedisConnection>,
+    /// Its number in the cluster.
+    leader_node: u64,
     /// The id of the import that the cluster follows, if this is its session.
     import: Option<u64>,
     id: Option<u64>,
@@ -77,7 +84,8 @@ pub(super) struct Session {
 
 impl Session {
     pub fn new(config: &ClientConfig) -> Self {
-        Session { config: config.clone(), leader: None, import: None, id: None, sequence: 0 }
+        let config = config.clone();
+        Session { config, leader: None, leader_node: 0, import: None, id: None, sequence: 0 }
     }
 
     pub fn of_import(config: &ClientConfig, import: u64) -> Self {
@@ -89,7 +97,7 @@ impl Session {
         if let Some(id) = self.id {
             return Ok(id);
         }
-        let id = self.retry(client, |leader| {
+        let id = self.retry(client, |leader, _| {
             Ok(accepted(leader.ask(&[b"SESSION", b"OPEN"])?, || "a session".to_owned())?
                 .number()?)
         })?;
@@ -101,13 +109,14 @@ impl Session {
         self.sequence += 1;
         let (id, sequence) = (self.open(client)?.to_string(), self.sequence.to_string());
         let request = [b"SESSION", id.as_bytes(), sequence.as_bytes()];
-        let why = match self.retry(client, |leader| attempt(leader, request, batch))? {
-            BatchOutcome::Executed(errors) => return Ok(errors),
-            BatchOutcome::TooLarge(why) => why,
-        };
+        let why =
+            match self.retry(client, |leader, leads| attempt(leader, request, batch, leads))? {
+                BatchOutcome::Executed(errors) => return Ok(errors),
+                BatchOutcome::TooLarge(why) => why,
+            };
         // The connection may be in the middle of the transaction.
         self.leader = None;
-        if self.retry(client, |leader| was_executed(leader, request))? {
+        if self.retry(client, |leader, _| was_executed(leader, request))? {
             return Ok(Vec::new());
         }
         let last = batch.command_in_words(batch.commands - 1);
@@ -133,7 +142,7 @@ impl Session {
             [_, payload, ..] if is(b"restore") && !flushes => &[b"RESTORE", payload, b"REPLACE"],
             _ => words,
         };
-        self.retry(client, |leader| {
+        self.retry(client, |leader, _| {
             let reply = leader.ask(&[&[&b"FUNCTION"[..]], repeatable].concat())?;
             match accepted(reply, || "a change of functions".to_owned()) {
                 Err(Failure::Lasting(why)) => {
@@ -178,21 +187,23 @@ impl Session {
         client: &mut Client,
         read: impl FnOnce(&mut RedisConnection) -> Result<T, String>,
     ) -> Result<T, String> {
-        self.retry(client, |leader| Ok(leader.ask(&[b"PING"])?))?;
+        self.retry(client, |leader, _| Ok(leader.ask(&[b"PING"])?))?;
         let mut leader = self.leader.take().expect("it has just answered");
         read(&mut leader).map_err(|why| format!("cannot read the cluster: {why}"))
     }
 
-    /// Only a connection that has worked is kept.
+    /// Only a connection that has worked is kept. `attempt` can ask whether its node still leads.
     fn retry<T>(
         &mut self,
         client: &mut Client,
-        attempt: impl Fn(&mut RedisConnection) -> Result<T, Failure>,
+        attempt: impl Fn(&mut RedisConnection, &mut dyn FnMut() -> bool) -> Result<T, Failure>,
     ) -> Result<T, String> {
         let mut told = String::new();
         loop {
             let leader = self.leader.take().map_or_else(|| self.connect(client), Ok);
-            match leader.and_then(|mut leader| Ok((attempt(&mut leader)?, leader))) {
+            let node = self.leader_node;
+            let leads = &mut || client.digest().is_ok_and(|digest| digest.leader == node);
+            match leader.and_then(|mut leader| Ok((attempt(&mut leader, leads)?, leader))) {
                 Ok((result, leader)) => {
                     self.leader = Some(leader);
                     return Ok(result);
@@ -208,8 +219,9 @@ impl Session {
         }
     }
 
-    fn connect(&self, client: &mut Client) -> Result<RedisConnection, Failure> {
-        client.digest().map_err(|error| Failure::Lasting(error.to_string()))?;
+    fn connect(&mut self, client: &mut Client) -> Result<RedisConnection, Failure> {
+        let digest = client.digest().map_err(|error| Failure::Lasting(error.to_string()))?;
+        self.leader_node = digest.leader;
         let (host, port) = parse_address(client.leader().expect("it has just answered"), None)?;
         let ClientConfig { tls, user, .. } = &self.config;
         let endpoint = Endpoint { host, port, has_tls: tls.is_some() };
@@ -232,6 +244,7 @@ fn attempt(
     leader: &mut RedisConnection,
     request: [&[u8]; 3],
     batch: &Batch,
+    still_leads: &mut dyn FnMut() -> bool,
 ) -> Result<BatchOutcome, Failure> {
     // If an overloaded node refused `MULTI` in a pipeline, it would execute the commands one by one.
     accepted(leader.ask(&[b"MULTI"])?, || "MULTI".to_owned())?;
@@ -250,7 +263,9 @@ fn attempt(
             queued_bytes += command.len();
         }
     }
-    let replies = match leader.ask(&[&request[..], &[b"EXEC"]].concat())? {
+    leader.send(&[&request[..], &[b"EXEC"]].concat());
+    await_reply(leader, queued_bytes / BYTES_PER_SILENCE, still_leads)?;
+    let replies = match leader.receive()? {
         Reply::Error(error) if error.starts_with(WAS_EXECUTED) => Reply::Array(Vec::new()),
         // Every command was queued, so the users have changed meanwhile.
         Reply::Error(error) if error.starts_with("EXECABORT") => return Err(error.into()),
@@ -268,6 +283,23 @@ fn attempt(
         _ => None,
     };
     Ok(BatchOutcome::Executed(replies.items()?.iter().enumerate().filter_map(failed).collect()))
+}
+
+/// Bears so many silences of a leader that still leads. Other errors show when the reply is read.
+fn await_reply(
+    leader: &mut RedisConnection,
+    silences: usize,
+    still_leads: &mut dyn FnMut() -> bool,
+) -> Result<(), String> {
+    leader.flush().map_err(|error| format!("the leader: {}", in_words(&error)))?;
+    for _ in 0..silences {
+        if !leader.stream().fill_buf().is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {
+            break;
+        } else if !still_leads() {
+            return Err("the leader does not answer, and no longer leads".to_owned());
+        }
+    }
+    Ok(())
 }
 
 /// An attempt whose reply was lost may have executed a batch that a later attempt finds too large. A

@@ -277,6 +277,8 @@ fn check_body(
 ) -> Result<(), NotAllowed> {
     let users = context.node.users();
     login.check(users, |user| match body {
+        // With this, a client whose long write is late asks who leads.
+        RequestBody::Ask(request) if request.is_barrier() => Ok(()),
         RequestBody::Ask(request) => acl::admit_request(user, request),
         RequestBody::Status => acl::check_status(user),
         RequestBody::Changes { prefix, .. } => acl::check_changes(user, prefix),
