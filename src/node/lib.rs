@@ -80,7 +80,7 @@ pub use long_outcomes::{FORWARDED_OUTCOME_BYTES_MAX, LEFT_OUT};
 pub use members::{Applicant, Standing};
 pub use memory::growth::{DiskSpace, NoGrowth};
 pub use memory::recency::LfuSettings;
-pub use memory::{MemoryUsage, check_data_fit, store_share};
+pub use memory::{MemoryUsage, check_data_fit, load_warning, memory_needed, store_share};
 pub use message::{Forward, ForwardBody, NodeMessage, TermTag, TurnOutput};
 pub use peers::Peer;
 pub use pipeline::{RequestKind, Sequence};

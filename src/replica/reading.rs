@@ -5,6 +5,7 @@ use super::Replica;
 use raftkv_kv::LOG_TERM;
 use raftkv_kv::{Loader, Machine};
 use raftkv_node::{BackupBytes, BackupRead, LOG_PIECE_BYTES, NodeMessage, REREAD_BYTES};
+use raftkv_node::{check_data_fit, load_warning};
 use raftkv_raft::{LogRead, Message, NodeId, SnapshotRead};
 use raftkv_wal::{Disk, SnapshotFile, Wal, WalError};
 
@@ -137,21 +138,27 @@ pub fn load<D: Disk>(
     piece_bytes: usize,
     mut loader: Loader,
 ) -> Result<Machine, WalError> {
-    let mut offset = 0;
+    let (mut offset, mut has_warned) = (0, false);
     while offset < file.payload_bytes {
         let piece = wal.read_snapshot(file.position, offset, piece_bytes)?;
         offset += piece.len() as u64;
         loader.feed(&piece).map_err(|malformed| wal.bad_snapshot(file, malformed.0))?;
-        let whole_bytes = loader.stored_bytes() as u128 * u128::from(file.payload_bytes)
-            / u128::from(offset.max(1));
-        if let Some(limit) = loader.memory_limit {
-            raftkv_node::check_data_fit(loader.stored_bytes(), whole_bytes as usize, limit)
-                .map_err(|why| WalError::Io {
-                    operation: "load",
-                    path: "the snapshot".into(),
-                    source: std::io::Error::new(std::io::ErrorKind::OutOfMemory, why),
-                })?;
+        let Some(limit) = loader.memory_limit else { continue };
+        let loaded_bytes = loader.stored_bytes() + loader.unread_bytes();
+        // A long value is in memory twice while it moves into the store.
+        if !has_warned
+            && let Some(warning) = load_warning(loaded_bytes + loader.unread_bytes(), limit)
+        {
+            log::warn!("{warning}");
+            has_warned = true;
         }
+        let whole_bytes =
+            loaded_bytes as u128 * u128::from(file.payload_bytes) / u128::from(offset.max(1));
+        check_data_fit(loaded_bytes, whole_bytes as usize, limit).map_err(|why| WalError::Io {
+            operation: "load",
+            path: "the snapshot".into(),
+            source: std::io::Error::new(std::io::ErrorKind::OutOfMemory, why),
+        })?;
     }
     loader.finish().map_err(|malformed| wal.bad_snapshot(file, malformed.0))
 }

@@ -157,7 +157,8 @@ impl<D: Disk> Replica<D> {
         log::info!(
             "memory is short: this node frees its state before it loads the leader's snapshot"
         );
-        let loader = Loader::with_history(self.node.machine().history().limits());
+        let mut loader = Loader::with_history(self.node.machine().history().limits());
+        loader.memory_limit = self.node.memory_limit_bytes();
         self.node.free_state();
         let machine = load(&mut self.wal, file, self.node.config().snapshot_piece_bytes, loader)?;
         self.checked(machine, chunk).map_err(|cause| self.wal.bad_snapshot(file, cause))

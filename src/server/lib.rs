@@ -309,8 +309,13 @@ impl<D: Disk> Server<D> {
         self.measure_memory(admission::memory::Buffers::default(), host::now());
         self.wakes_at = host::now();
         let (mut events, mut timeout) = (Vec::new(), Duration::ZERO);
+        let mut has_warned = false;
         while let Some(next) = self.turn(timeout, &mut events)? {
             timeout = next;
+            if !has_warned && let Some(warning) = self.replica.node().load_warning() {
+                warn!("{warning}");
+                has_warned = true;
+            }
             self.replica.node().check_data_fit().map_err(ServerError::Memory)?;
         }
         self.net.stop_listening();

@@ -315,6 +315,11 @@ impl Loader {
         self.store.stored_bytes() + self.collections.unfinished_bytes()
     }
 
+    /// The part of a record that has been fed, and waits for its rest.
+    pub fn unread_bytes(&self) -> usize {
+        self.unread.len()
+    }
+
     /// Whether only the history can follow.
     fn is_past_keys(&self) -> bool {
         self.head.as_ref().is_some_and(|head| {

@@ -196,6 +196,23 @@ pub fn store_share(limit_bytes: usize) -> usize {
     growth_mark(limit_bytes).saturating_sub(PROGRAM_BYTES).min(STORE_BYTES_MAX)
 }
 
+/// The lowest memory limit at which the store may have this size.
+pub fn memory_needed(store_bytes: usize) -> usize {
+    (store_bytes + PROGRAM_BYTES).div_ceil(13) * 16
+}
+
+/// What to log once a load takes more than a store can reach under this limit. The history, the log and
+/// the allocator take memory too, so the kernel may end the process before [`check_data_fit`] does.
+pub fn load_warning(loaded_bytes: usize, limit_bytes: usize) -> Option<String> {
+    (loaded_bytes + PROGRAM_BYTES / 2 > limit_bytes / 16 * 14).then(|| {
+        let [loaded, limit] = [loaded_bytes, limit_bytes].map(|bytes| bytes.div_ceil(1 << 20));
+        format!(
+            "loading the data takes {loaded} MiB so far, and --memory-limit is {limit} MiB. If this \
+             node is killed now, nothing is lost: start it with more memory"
+        )
+    })
+}
+
 /// Fails once the data that a node has loaded leave it too little to run. All of them have about
 /// `whole_bytes`.
 pub fn check_data_fit(
@@ -206,7 +223,7 @@ pub fn check_data_fit(
     if loaded_bytes + PROGRAM_BYTES / 2 <= limit_bytes / 32 * 31 {
         return Ok(());
     }
-    let needed_bytes = (whole_bytes + PROGRAM_BYTES) / 13 * 16;
+    let needed_bytes = memory_needed(whole_bytes);
     let [whole, needed, limit] =
         [whole_bytes, needed_bytes, limit_bytes].map(|bytes| bytes.div_ceil(1 << 20));
     Err(format!(
@@ -330,8 +347,21 @@ impl Node {
         let Some(memory) = self.capacity.memory.as_ref().filter(|it| it.free_bytes() == 0) else {
             return Ok(());
         };
-        let bytes = self.machine.store().stored_bytes() - self.machine.store().index_bytes();
-        check_data_fit(bytes, bytes, memory.limit_bytes)
+        check_data_fit(self.key_bytes(), self.key_bytes(), memory.limit_bytes)
+    }
+
+    /// The [`load_warning`] of a node that replays its log, or catches up after its start.
+    pub fn load_warning(&self) -> Option<String> {
+        let limit_bytes = self.memory_limit_bytes().filter(|_| !self.has_caught_up_once())?;
+        load_warning(self.key_bytes(), limit_bytes)
+    }
+
+    fn key_bytes(&self) -> usize {
+        self.machine.store().stored_bytes() - self.machine.store().index_bytes()
+    }
+
+    pub fn memory_limit_bytes(&self) -> Option<usize> {
+        self.capacity.memory.as_ref().map(|memory| memory.limit_bytes)
     }
 
     pub fn is_defragmenting(&self) -> bool {

@@ -439,3 +439,45 @@ fn a_node_stays_within_a_memory_limit_of_128_mib_with_a_full_store_and_large_req
     });
     assert!(cluster.peak_mib(node) < 128, "{} MiB", cluster.peak_mib(node));
 }
+
+fn start_within(cluster: &mut Cluster, node: usize, limit: &str) {
+    let mut command = cluster.command(node);
+    command.args(["--memory-limit", limit]);
+    cluster.start_command(node, command);
+}
+
+/// Promise: a node whose data do not fit says so while it loads them, before the kernel can end it.
+#[test]
+fn a_load_beyond_the_memory_limit_warns_and_then_exits() {
+    #[derive(Debug, Clone, Copy, PartialEq)]
+    enum Source {
+        Log,
+        Snapshot,
+        Leader,
+    }
+    for (source, keys) in [(Source::Log, 100), (Source::Snapshot, 1), (Source::Leader, 100)] {
+        let log_bytes = if source == Source::Log { "1GiB" } else { "64MiB" };
+        let flags = [&STEADY[..], &["--snapshot-log-bytes", log_bytes]].concat();
+        let mut cluster = Cluster::with_joiners(2, 1, &flags);
+        start_within(&mut cluster, 0, "1GiB");
+        cluster.await_leader();
+        let value = vec![b'x'; (100 * MIB / keys) as usize];
+        for key in 0..keys {
+            let key = key.to_string();
+            assert_eq!(ask(&mut cluster.connect(0), &[b"SET", key.as_bytes(), &value]), "+OK");
+        }
+        if source != Source::Log {
+            assert_eq!(Resp::connect(&cluster, 0).ask("SAVE"), "+OK");
+            await_condition("a snapshot", || field(&cluster, 0, "raft_snapshot_index") > keys);
+        }
+        let node = usize::from(source == Source::Leader);
+        if node == 0 {
+            cluster.kill(0);
+        }
+        start_within(&mut cluster, node, "96MiB");
+        assert_eq!(cluster.await_exit(node).code(), Some(1), "{source:?}");
+        let log = cluster.log(node);
+        let (_, rest) = log.split_once("loading the data takes").unwrap_or_default();
+        assert!(rest.contains("the data do not fit into memory"), "{source:?}: {log}");
+    }
+}
