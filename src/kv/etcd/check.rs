@@ -1,7 +1,7 @@
 //! What is refused before anybody proposes it, as etcd does.
 
 use super::request::{
-    DeleteRequest, EtcdOp, KeyRange, PutRequest, RangeRequest, TxnPart, TxnRequest,
+    DeleteRequest, EtcdOp, KeyRange, PutRequest, RangeRequest, SortTarget, TxnPart, TxnRequest,
 };
 use super::{EtcdError, TXN_OPS_MAX, TXN_PARTS_MAX};
 
@@ -36,6 +36,15 @@ impl<'a> Touch<'a> {
 /// Refuses a `RangeRequest` that makes no sense.
 pub fn check_range(request: &[u8]) -> Result<(), EtcdError> {
     check_range_request(&RangeRequest::read(request)?)
+}
+
+/// What a `RangeRequest` asks for that `RangeStream` lacks, in etcd's words.
+pub fn unstreamable_option(request: &[u8]) -> Option<&'static str> {
+    let range = RangeRequest::read(request).ok()?;
+    if range.order() != Ok((SortTarget::Key, false)) {
+        return Some("custom sort orders");
+    }
+    range.has_filters().then_some("revision filters")
 }
 
 /// Refuses a `TxnRequest` that makes no sense, has too many operations, or writes a key twice.

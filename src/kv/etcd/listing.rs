@@ -1,7 +1,8 @@
 //! The keys in an answer: those of a range, those that a write has replaced, or those of a lease.
 //!
 //! A message begins with its length. So a first pass counts and measures the keys, and a second one
-//! writes them. Both read the same state, and neither keeps the answer.
+//! writes them. Both read the same state, and neither keeps the answer. A stream has several messages,
+//! so a further pass measures each [`Chunk`] just before it is written.
 
 use super::request::{KeyRange, RangeRequest, SortTarget};
 use super::scan::{Cursor, Halt, ITEM_WORK, Passed, Slice, Source};
@@ -45,6 +46,14 @@ enum Stage {
     Measured,
 }
 
+/// The keys in one message of a stream.
+#[derive(Debug, Clone, Copy)]
+pub struct Chunk {
+    pub bytes: u64,
+    /// It ends with `more` and `count`.
+    pub is_last: bool,
+}
+
 pub(super) struct Listing {
     selection: Selection,
     stage: Stage,
@@ -58,6 +67,8 @@ pub(super) struct Listing {
     /// The length of the listed keys, and how many of them the present pass has yet to reach.
     bytes: u64,
     left: usize,
+    /// The listed keys that follow the present chunk. They do not count as `left`.
+    later: usize,
     /// A value that did not fit, how much of it is written, and the lease that follows it.
     cut: Option<(Value, usize, LeaseId)>,
 }
@@ -130,6 +141,7 @@ impl Listing {
             admitted: 0,
             bytes: 0,
             left: 0,
+            later: 0,
             cut: None,
         })
     }
@@ -180,6 +192,36 @@ impl Listing {
         Ok(self.bytes + self.last_numbers().into_iter().map(number_bytes).sum::<u64>())
     }
 
+    /// Limits [`Listing::write`] to the next keys, which must be in their own order. The chunk ends with
+    /// the key that reaches `bytes_max`, or with the slice. It is empty only if the whole answer is:
+    /// Kubernetes takes `more` without a key for an error.
+    pub fn next_chunk(
+        &mut self,
+        store: &Store,
+        slice: &mut Slice,
+        bytes_max: u64,
+    ) -> Result<Chunk, Halt> {
+        self.measure(store, slice)?;
+        self.left += std::mem::take(&mut self.later);
+        let (start, keys, mut bytes) = (self.cursor.clone(), self.left, 0);
+        let walked = self.walk(store, slice, |selection, pair, _, _| {
+            bytes += selection.listed_bytes(pair);
+            bytes < bytes_max
+        });
+        if bytes == 0 || walked != Err(Halt::Paused) {
+            walked?;
+        }
+        if bytes == 0 && keys > 0 {
+            // As in `walk`, this cannot happen.
+            return Err(Halt::Lost);
+        }
+        self.cursor = start;
+        self.later = self.left;
+        self.left = keys - self.later;
+        bytes += self.last_numbers().into_iter().map(number_bytes).sum::<u64>();
+        Ok(Chunk { bytes, is_last: self.later == 0 })
+    }
+
     fn count_keys(&mut self, store: &Store, slice: &mut Slice) -> Result<(), Halt> {
         let Listing { selection, cursor, count, admitted, bytes, sorter, .. } = self;
         let limit = if sorter.is_some() { usize::MAX } else { selection.options.limit_or_max() };
@@ -201,6 +243,10 @@ impl Listing {
         })
     }
 
+    pub fn has_later_chunks(&self) -> bool {
+        self.later > 0
+    }
+
     fn has_more(&self) -> bool {
         self.admitted > self.selection.options.limit_or_max()
     }
@@ -208,8 +254,8 @@ impl Listing {
     /// `more` and `count`.
     fn last_numbers(&self) -> [u64; 2] {
         match self.selection.form {
-            Form::Range => [u64::from(self.has_more()), self.count],
-            Form::Replaced(_) | Form::Leased(_) => [0, 0],
+            Form::Range if self.later == 0 => [u64::from(self.has_more()), self.count],
+            Form::Range | Form::Replaced(_) | Form::Leased(_) => [0, 0],
         }
     }
 

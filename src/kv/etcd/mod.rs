@@ -27,9 +27,10 @@ mod tests;
 mod transaction;
 mod writing;
 
-pub use check::{Profile, is_single_write, leased_puts};
+pub use check::{Profile, is_single_write, leased_puts, unstreamable_option};
 pub use check::{Touch, TouchKind, check_range, check_txn, touched, touched_by_range};
 pub use event::{Event, KeyValue};
+pub use listing::Chunk;
 pub use range::ETCD_ANSWER_BYTES_MAX;
 pub use reply::Reply;
 pub(super) use request::RangeRequest;

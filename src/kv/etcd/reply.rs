@@ -4,7 +4,7 @@
 //! [`Listing`] reads them. So a reply is cheap to make, also in the middle of applying a transaction.
 
 use super::branches::{Branches, Step};
-use super::listing::{Form, Listing};
+use super::listing::{Chunk, Form, Listing};
 use super::request::{KeyRange, RangeRequest, TxnRequest};
 use super::scan::{Halt, Slice, Source};
 use super::{EtcdError, put_header};
@@ -235,6 +235,20 @@ impl Reply {
         Ok(length)
     }
 
+    /// In place of [`Reply::measure`], for the reply to a range: [`Reply::write`] then writes only this
+    /// chunk, of about `bytes_max`.
+    pub fn next_chunk(
+        &mut self,
+        store: &Store,
+        slice: &mut Slice,
+        bytes_max: u64,
+    ) -> Result<Chunk, Halt> {
+        let Some(Part::Keys(listing)) = self.parts.front_mut() else {
+            unreachable!("the reply to a range has its keys until the last chunk")
+        };
+        listing.next_chunk(store, slice, bytes_max)
+    }
+
     /// After measuring: appends about `bytes_max` more bytes. Returns whether that was all. What it has
     /// appended counts even if it pauses.
     pub fn write(
@@ -254,6 +268,8 @@ impl Reply {
                 Part::Keys(listing) => {
                     if !listing.write(store, slice, (out, end))? {
                         return Ok(false);
+                    } else if listing.has_later_chunks() {
+                        return Ok(true);
                     }
                 }
             }

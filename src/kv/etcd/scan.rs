@@ -115,7 +115,7 @@ impl<'a> Passed<'a> {
 }
 
 /// How far a walk has come.
-#[derive(Default)]
+#[derive(Default, Clone)]
 pub(super) struct Cursor {
     after: Option<Key>,
     is_descending: bool,

@@ -6,6 +6,7 @@ use super::schema::{self as s, Schema};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Method {
     Range,
+    RangeStream,
     Put,
     DeleteRange,
     Txn,
@@ -60,8 +61,10 @@ type MethodRow = (Method, &'static str, &'static str, &'static Schema, &'static 
 
 /// In the order of [`Method`].
 #[rustfmt::skip]
-static METHODS: [MethodRow; 48] = [
+static METHODS: [MethodRow; 49] = [
     (Method::Range, "KV/Range", "kv/range", &s::RANGE_REQUEST, &s::RANGE_RESPONSE),
+    // As in etcd, the JSON gateway lacks it.
+    (Method::RangeStream, "KV/RangeStream", "", &s::RANGE_REQUEST, &s::NOTHING),
     (Method::Put, "KV/Put", "kv/put", &s::PUT_REQUEST, &s::PUT_RESPONSE),
     (Method::DeleteRange, "KV/DeleteRange", "kv/deleterange", &s::DELETE_REQUEST, &s::DELETE_RESPONSE),
     (Method::Txn, "KV/Txn", "kv/txn", &s::TXN_REQUEST, &s::TXN_RESPONSE),
@@ -163,12 +166,15 @@ impl Method {
             Some(lease) if lease.starts_with("lease/") => lease,
             _ => path,
         };
-        METHODS.iter().find(|row| row.2 == path).map(|row| row.0)
+        METHODS.iter().find(|row| row.2 == path && !path.is_empty()).map(|row| row.0)
     }
 
     /// Whether it may change something.
     pub fn writes(self) -> bool {
-        !matches!(self, Method::Range | Method::LeaseTimeToLive | Method::LeaseLeases)
+        !matches!(
+            self,
+            Method::Range | Method::RangeStream | Method::LeaseTimeToLive | Method::LeaseLeases
+        )
     }
 
     /// Whether it belongs to the service Auth.
@@ -178,7 +184,8 @@ impl Method {
 
     /// A stream of answers.
     pub fn answers_many(self) -> bool {
-        self.hears_many() || matches!(self, Method::Snapshot | Method::Observe)
+        self.hears_many()
+            || matches!(self, Method::RangeStream | Method::Snapshot | Method::Observe)
     }
 
     /// A stream of requests.
@@ -203,7 +210,8 @@ mod tests {
     fn the_table_is_in_the_order_of_the_methods() {
         for (at, row) in METHODS.iter().enumerate() {
             assert_eq!(row.0 as usize, at, "{row:?}", row = row.1);
-            assert_eq!(Method::of_http(&format!("/v3/{}", row.2)), Some(row.0));
+            let of_path = (row.0 != Method::RangeStream).then_some(row.0);
+            assert_eq!(Method::of_http(&format!("/v3/{}", row.2)), of_path);
         }
     }
 
@@ -215,7 +223,7 @@ mod tests {
             ("/v3lockpb.Lock/Unlock", Some(Method::Unlock)),
             ("/v3electionpb.Election/Leader", Some(Method::Leader)),
             ("/etcdserverpb.Lock/Lock", None),
-            ("/etcdserverpb.KV/RangeStream", None),
+            ("/etcdserverpb.KV/RangeStream", Some(Method::RangeStream)),
             ("etcdserverpb.KV/Range", None),
         ] {
             assert_eq!(Method::of_grpc(path), method, "{path}");

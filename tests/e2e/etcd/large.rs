@@ -88,6 +88,101 @@ fn a_list_that_is_read_slowly_shows_one_revision_without_any_history() {
     assert_are_all_keys(&all(&body[5..], 2));
 }
 
+/// The `RangeResponse` in each message of a `RangeStream`.
+fn chunks(mut body: &[u8]) -> Vec<Vec<u8>> {
+    let next = || {
+        let (message, consumed) =
+            next_message(body, 4 << 20).expect("a message within gRPC's limit")?;
+        body = &body[consumed..];
+        Some(field(message, 1))
+    };
+    let chunks = std::iter::from_fn(next).collect();
+    assert!(body.is_empty(), "the stream ends within a message");
+    chunks
+}
+
+#[test]
+fn the_chunks_of_a_stream_add_up_to_the_answer_of_range() {
+    let (cluster, follower) = filled(&[]);
+    let mut grpc = Grpc::connect(&cluster, follower);
+    let old = number_in(&field(&grpc.kv("Put", &put(&key(7), &vec![7; 1_500_000], 0)), 1), 3);
+    grpc.kv("DeleteRange", &[nested(1, &key(100)), nested(2, &key(6000))].concat());
+    let numbers = |answer: &[u8]| (field(answer, 1), number_in(answer, 3), number_in(answer, 4));
+    let options: [&[_]; 8] = [
+        &[],
+        &[(3, 8)],
+        &[(3, 9)],
+        &[(3, 5000), (4, old)],
+        &[(4, old), (7, 1)],
+        &[(5, 1), (8, 1)],
+        &[(9, 1)],
+        &[(3, 1 << 40)],
+    ];
+    for request in options.map(prefix).into_iter().chain([nested(1, &key(7)), nested(1, b"none")]) {
+        let whole = grpc.kv("Range", &request);
+        let (body, trailers) = grpc.call_for_many(&format!("{KV}RangeStream"), &request);
+        assert_eq!(trailers, grpc.call(&format!("{KV}Range"), &nested(1, b"none")).1);
+        let chunks = chunks(&body);
+        assert!(chunks.iter().flat_map(|chunk| all(chunk, 2)).eq(all(&whole, 2)), "{request:?}");
+        let (last, earlier) = chunks.split_last().expect("a message");
+        assert_eq!(numbers(last), numbers(&whole));
+        assert!(earlier.iter().all(|chunk| numbers(chunk) == (Vec::new(), 0, 0)));
+        assert!(earlier.is_empty() || chunks.iter().all(|chunk| !all(chunk, 2).is_empty()));
+        assert!(whole.len() < 2_000_000 || !earlier.is_empty());
+    }
+}
+
+#[test]
+fn a_stream_is_refused_as_by_etcd() {
+    let cluster = Cluster::start(1, &QUICK);
+    cluster.await_leader();
+    let mut grpc = Grpc::connect(&cluster, 0);
+    let [old, new] = [b"old", b"new"]
+        .map(|value| number_in(&field(&grpc.kv("Put", &put(&key(0), value, 0)), 1), 3));
+    let mut compact = Vec::new();
+    put_number(&mut compact, 1, new);
+    grpc.kv("Compact", &compact);
+    let mut refuses = |request: Vec<u8>, why: &str| {
+        let (body, trailers) = grpc.call_for_many(&format!("{KV}RangeStream"), &request);
+        let trailers = String::from_utf8_lossy(&trailers);
+        assert!(body.is_empty() && trailers.contains(why), "{why}: {trailers}");
+    };
+    refuses(Vec::new(), "key is not provided");
+    refuses(prefix(&[(5, 3)]), "invalid sort option");
+    refuses(prefix(&[(5, 2)]), "RangeStream does not support custom sort orders");
+    refuses(prefix(&[(5, 1), (6, 3)]), "RangeStream does not support custom sort orders");
+    refuses(prefix(&[(12, 1)]), "RangeStream does not support revision filters");
+    refuses(prefix(&[(4, old)]), "has been compacted");
+    refuses(prefix(&[(4, 1 << 40)]), "is a future revision");
+    assert_eq!(post(&cluster, 0, "/v3/", JSON, "{}").0, 404);
+    Resp::connect(&cluster, 0).expect(&[("ACL SETUSER default resetkeys ~k/0*", "+OK")]);
+    refuses(prefix(&[]), "permission denied");
+}
+
+#[test]
+fn streams_that_are_read_slowly_take_no_memory_and_show_one_revision() {
+    let (cluster, follower) = filled(&["--history-bytes", "64KiB"]);
+    cluster.await_same_applied();
+    let (before, mut readers) = (cluster.peak_mib(follower), Vec::new());
+    for _ in 0..60 {
+        let mut grpc = Grpc::connect(&cluster, follower);
+        let stream = grpc.begin(&format!("{KV}RangeStream"), None, &prefix(&[]));
+        while grpc.next().0 != HEADERS {}
+        readers.push((grpc, stream));
+    }
+    let after = cluster.peak_mib(follower);
+    assert!(after < before + 20, "{before} MiB, then {after}");
+    let (mut first, stream) = readers.swap_remove(0);
+    drop(readers);
+    let deleted = Grpc::connect(&cluster, follower).kv("DeleteRange", &prefix(&[]));
+    let chunks = chunks(&first.answer(stream).0);
+    assert_are_all_keys(&chunks.iter().flat_map(|chunk| all(chunk, 2)).collect::<Vec<_>>());
+    let revision = |answer: &[u8]| number_in(&field(answer, 1), 3);
+    assert!(
+        chunks.len() > 2 && (1..revision(&deleted)).contains(&revision(&chunks[chunks.len() - 1]))
+    );
+}
+
 #[test]
 fn a_client_of_a_follower_gets_the_long_answer_to_its_write() {
     let (cluster, follower) = filled(&[]);

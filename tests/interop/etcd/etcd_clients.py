@@ -135,7 +135,7 @@ def py_unknown_method(_):
 
     with grpc.insecure_channel(f"{HOST}:{PORT}") as channel:
         try:
-            channel.unary_unary("/etcdserverpb.KV/RangeStream")(b"", timeout=10)
+            channel.unary_unary("/etcdserverpb.KV/Unknown")(b"", timeout=10)
             raise AssertionError("there is no such method")
         except grpc.RpcError as error:
             same(error.code(), grpc.StatusCode.UNIMPLEMENTED)

@@ -7,6 +7,8 @@
 //! 2. Its [`Reply`] is measured, because a message begins with its length.
 //! 3. The reply is written as far as the client has room for it, so unread answers take no memory.
 //!
+//! `RangeStream` repeats stages 2 and 3 for each of its messages, which all show the same state.
+//!
 //! Stages 2 and 3 run in slices. Calls take turns, and new ones come first, as most are short. The state
 //! of a call is in its [`super::EtcdCall`], so its work stops when it is cancelled.
 
@@ -17,7 +19,7 @@ use super::wire::CallWire;
 use super::{CallId, DispatchResult, Dispatched, EtcdClient, filled_to, responder};
 use crate::admission::memory::{Charge, Total};
 use crate::handlers::context::Context;
-use raftkv_kv::etcd::{Halt, Reply, Slice};
+use raftkv_kv::etcd::{Chunk, Halt, Reply, Slice};
 use raftkv_kv::{
     Answer, AwaitedReply, EtcdError, Failure, FailureCode, Found, LeaseRequest, Outcome, Refusal,
     Request, SHORT_ANSWER_BYTES_MAX, versions_not_counted,
@@ -26,6 +28,7 @@ use raftkv_net::{ConnId, Net};
 use raftkv_node::{Node, incomplete, request_bytes};
 use raftkv_protocol::etcd::{Code, Method, RpcStatus, put_header, status_of, status_of_failure};
 use raftkv_raft::Index;
+use raftkv_util::protobuf::put_message_head;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
@@ -49,6 +52,9 @@ const RECLAIM_PERIOD: Duration = Duration::from_millis(100);
 /// An answer of at most this many bytes is sent whatever the client's windows say, as all short ones
 /// are.
 const UNASKED_BYTES_MAX: usize = 4 * 1024;
+/// A message of `RangeStream` ends with the key that reaches this length. With etcd's longest value, it
+/// stays below the 4 MiB that clients of gRPC accept by default.
+const CHUNK_BYTES: u64 = 512 * 1024;
 
 /// How long a call waits for this node to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -74,7 +80,7 @@ pub(super) struct LongAnswer {
     /// The fields that precede the reply. Empty: only a header with the reply's revision.
     head: Vec<u8>,
     reply: Option<Reply>,
-    is_sending: bool,
+    sending: Sending,
     /// The leader was asked to remove the due keys that it would meet.
     has_asked_for_removal: bool,
     /// When it began, or when its client last took some of it.
@@ -83,6 +89,14 @@ pub(super) struct LongAnswer {
     kept: [Charge; 2],
     /// The part of it that is for sorting.
     sorting: Charge,
+}
+
+/// How much of its answer a client has been sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sending {
+    Nothing,
+    Message { is_last: bool },
+    BetweenMessages,
 }
 
 /// Which calls have a long answer, by what they wait for.
@@ -167,7 +181,7 @@ impl LongAnswers {
             after: 0,
             head,
             reply,
-            is_sending: false,
+            sending: Sending::Nothing,
             has_asked_for_removal: false,
             moved_at: now,
             kept,
@@ -265,7 +279,7 @@ impl LongAnswer {
             }
         }
         let is_read = matches!(self.wanted, Wanted::Read(_));
-        match self.open(method, turn.node).and_then(|()| self.send(client, id, turn)) {
+        match self.open(method, turn.node).and_then(|()| self.send(client, (id, method), turn)) {
             Ok(Next::Client)
                 if turn.now >= self.moved_at + UNREAD_TIMEOUT
                     && turn.node.machine().store().views_keep_much() =>
@@ -280,7 +294,7 @@ impl LongAnswer {
             }
             Err(Halt::Paused) => Ok(Next::Slice),
             // The client has seen nothing yet, so a later state is as good.
-            Err(Halt::Lost) if is_read && !self.is_sending => {
+            Err(Halt::Lost) if is_read && self.sending == Sending::Nothing => {
                 self.reply = None;
                 Ok(Next::Slice)
             }
@@ -333,32 +347,44 @@ impl LongAnswer {
     fn send(
         &mut self,
         client: &mut EtcdClient,
-        id: CallId,
+        (id, method): (CallId, Method),
         turn: &mut Turn<'_>,
     ) -> Result<Next, Halt> {
         let Turn { node, outbox, room, slice, now } = turn;
         let (store, reply) = (node.machine().store(), self.reply.as_mut().expect("it was opened"));
         let window = client.wire.room_of(id);
         let mut piece = Vec::new();
-        if !self.is_sending {
-            let bytes = reply.measure(store, slice)?;
+        if !matches!(self.sending, Sending::Message { .. }) {
+            let is_stream = method == Method::RangeStream;
+            let Chunk { bytes, is_last } = if is_stream {
+                reply.next_chunk(store, slice, CHUNK_BYTES)?
+            } else {
+                Chunk { bytes: reply.measure(store, slice)?, is_last: true }
+            };
             piece.clone_from(&self.head);
-            if piece.is_empty() {
+            if piece.is_empty() && is_last {
                 put_header(&mut piece, &responder(node), reply.revision);
+            }
+            if is_stream {
+                // A `RangeStreamResponse` has the `RangeResponse` as its only field.
+                let header = std::mem::take(&mut piece);
+                put_message_head(&mut piece, 1, bytes + header.len() as u64);
+                piece.extend(header);
             }
             let bytes =
                 u32::try_from(bytes + piece.len() as u64).map_err(|_| EtcdError::TooLarge)?;
             let whole_max = window.min(*room).clamp(UNASKED_BYTES_MAX, SHORT_ANSWER_BYTES_MAX);
             self.moved_at = *now;
             // A few keys may lie far apart, so even a short answer may take several slices.
-            if bytes as usize <= whole_max
+            if !is_stream
+                && bytes as usize <= whole_max
                 && reply.write(store, slice, &mut piece, usize::MAX) == Ok(true)
             {
                 client.say(id, piece, outbox);
                 return Ok(Next::Nothing);
             }
             client.begin_message(id, bytes, outbox);
-            self.is_sending = true;
+            self.sending = Sending::Message { is_last };
         }
         let bytes_max = window.min(*room).saturating_sub(piece.len());
         let written = match bytes_max {
@@ -370,8 +396,12 @@ impl LongAnswer {
             client.send_piece(id, piece);
         }
         if written? {
-            client.end_message(id, outbox);
-            return Ok(Next::Nothing);
+            client.end_message(id);
+            if self.sending == (Sending::Message { is_last: true }) {
+                client.end(id, &RpcStatus::OK, outbox);
+                return Ok(Next::Nothing);
+            }
+            self.sending = Sending::BetweenMessages;
         }
         Ok(if bytes_max == 0 { Next::Client } else { Next::Slice })
     }

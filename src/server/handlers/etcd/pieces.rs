@@ -2,7 +2,7 @@
 
 use super::wire::{CallWire, GRPC_TYPE};
 use super::{CallId, EtcdClient};
-use raftkv_protocol::etcd::{JsonStream, RpcStatus};
+use raftkv_protocol::etcd::JsonStream;
 use raftkv_protocol::http1::AfterAnswer;
 
 /// A message that is being sent as JSON.
@@ -69,15 +69,12 @@ impl EtcdClient {
         }
     }
 
-    /// The message is complete. It is the whole answer, unless the method has many.
-    pub(super) fn end_message(&mut self, id: CallId, out: &mut Vec<u8>) {
+    /// The message is complete. The call goes on until it is ended.
+    pub(super) fn end_message(&mut self, id: CallId) {
         let Some(call) = self.calls.get_mut(&id) else { return };
         let answers_many = call.method.answers_many();
         if let (CallWire::Json(json), Some(_)) = (&mut self.wire, call.json_pieces.take()) {
             json.put_part(if answers_many { b"}\n" } else { b"" });
-        }
-        if !answers_many {
-            self.end(id, &RpcStatus::OK, out);
         }
     }
 }

@@ -19,7 +19,7 @@ use raftkv_protocol::acl::{self, Credentials, Denial};
 use raftkv_protocol::etcd::requests::{
     CompactRequest, LeaseGrant, LeaseTimeToLive, requested_bytes, requested_number,
 };
-use raftkv_protocol::etcd::{self, Method, RpcStatus, status_of};
+use raftkv_protocol::etcd::{self, Code, Method, RpcStatus, status_of};
 use raftkv_raft::Index;
 
 /// Milliseconds of a second: etcd counts the time to live of leases in seconds.
@@ -74,6 +74,7 @@ impl EtcdClient {
         let method = call.method;
         match method {
             Method::Range => self.dispatch_range(context, id, message),
+            Method::RangeStream => self.dispatch_range_stream(context, id, message),
             Method::Put => self.dispatch_txn(context, id, &etcd::txn_of_put(message)),
             Method::DeleteRange => self.dispatch_txn(context, id, &etcd::txn_of_delete(message)),
             Method::Txn => self.dispatch_txn(context, id, message),
@@ -123,6 +124,21 @@ impl EtcdClient {
             return self.ask_when_read(context, id, request);
         }
         self.read_here(context, id, request, profile)
+    }
+
+    fn dispatch_range_stream(
+        &mut self,
+        context: &mut Context<'_>,
+        id: CallId,
+        message: &[u8],
+    ) -> DispatchResult {
+        store::check_range(message).map_err(status_of)?;
+        if let Some(option) = store::unstreamable_option(message) {
+            let message = format!("RangeStream does not support {option}").into();
+            return Err(RpcStatus { code: Code::Unimplemented, message });
+        }
+        let request = Request::Read(ReadOp::Etcd(message.into()));
+        self.read_here(context, id, request, Profile::of_range(message))
     }
 
     fn read_here(

@@ -98,7 +98,7 @@ impl Outlet for Clients<'_, '_> {
                 client.send_piece(call, bytes);
             }
             if ends {
-                client.end_message(call, out);
+                client.end_message(call);
             }
         });
     }
