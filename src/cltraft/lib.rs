@@ -232,9 +232,7 @@ fn one_request(
             backup::restore(&mut client, config, file, *old, options, args.output, &mut out)
         }
         CliCommand::Restore(RestoreCommand::Abort) => backup::abort(&mut client, to),
-        CliCommand::Import(plan) => {
-            import::import(&mut client, config, plan, args.output, &mut out)
-        }
+        CliCommand::Import(plan) => import::import(&mut client, config, plan, args, &mut out),
         CliCommand::Export(plan) => backup::export(&mut client, plan, to),
         CliCommand::Rewind(plan) => backup::rewind(plan, to),
         CliCommand::Undo(plan) => undo::undo(client, plan, to),

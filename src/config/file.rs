@@ -108,16 +108,20 @@ fn apply_text(raw: &mut Raw, source: &str, text: &[u8]) -> Result<(), String> {
     for_each_line(source, text, &mut |line| typed::apply(raw, &flags, &parse_line(line)?, ""))
 }
 
-/// Skips comments and empty lines, and adds the place to an error.
+/// The lines with their numbers, without comments and empty ones.
+pub fn lines(text: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
+    let all = (1..).zip(text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii));
+    all.filter(|(_, line)| !line.is_empty() && !line.starts_with(b"#"))
+}
+
+/// Adds the place to an error.
 pub fn for_each_line(
     source: &str,
     text: &[u8],
     take: &mut dyn FnMut(&[u8]) -> Result<(), String>,
 ) -> Result<(), String> {
-    for (at, line) in text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).enumerate() {
-        if !line.is_empty() && !line.starts_with(b"#") {
-            take(line).map_err(|why| format!("{source}, line {}: {why}", at + 1))?;
-        }
+    for (number, line) in lines(text) {
+        take(line).map_err(|why| format!("{source}, line {number}: {why}"))?;
     }
     Ok(())
 }

@@ -28,6 +28,14 @@ const UNDER_WAY_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The most that a node keeps of the applied log.
 const APPLIED_LOG_BYTES: usize = 8 * 1024 * 1024;
 
+/// The default of `--value-bytes-max` is this part of the limit.
+const VALUE_PART: usize = 8;
+
+/// The lowest limit with which a node is planned, and takes a value of this length.
+pub fn smallest_memory_limit(value_bytes: usize) -> usize {
+    (value_bytes.min(DEFAULT_VALUE_BYTES) * VALUE_PART).max(SMALLEST_SIZE_BYTES)
+}
+
 impl Config {
     fn scaled(&self, smallest: usize, full: usize) -> usize {
         let limit = self.memory_limit.unwrap_or(FULL_SIZE_BYTES);
@@ -68,7 +76,7 @@ impl Config {
     }
 
     fn default_value_bytes(&self) -> u32 {
-        (self.memory_limit.unwrap_or(usize::MAX) / 8).min(DEFAULT_VALUE_BYTES) as u32
+        (self.memory_limit.unwrap_or(usize::MAX) / VALUE_PART).min(DEFAULT_VALUE_BYTES) as u32
     }
 
     /// The limits of etcd's API: those of etcd, unless a flag has set others.

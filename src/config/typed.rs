@@ -86,7 +86,7 @@ pub fn read(
     Ok(question.unwrap_or(Typed::Values(raw, words)))
 }
 
-fn of_environment(
+pub fn of_environment(
     flags: &[&Flag],
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Box<Raw>, UsageError> {

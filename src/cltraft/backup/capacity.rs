@@ -45,7 +45,7 @@ pub(crate) struct Footprint {
     pub store_bytes: u64,
     snapshot_bytes: u64,
     /// The most that one key or element adds to `store_bytes`.
-    largest_write: u64,
+    pub largest_write: u64,
     pub leases: BTreeSet<LeaseId>,
 }
 

@@ -23,6 +23,8 @@ pub struct ImportPlan {
     /// Leave out what the cluster cannot take, instead of stopping.
     pub is_partial: bool,
     pub is_dry_run: bool,
+    /// The dry run is about a takeover with this configuration file.
+    pub redis_conf: Option<PathBuf>,
     /// Cut over, or replace the copy of another Redis, although that may lose data.
     pub is_forced: bool,
     /// Add to the keys that the cluster has.
@@ -146,6 +148,10 @@ struct ImportOptions {
     /// only say whether Redis's data fit, and what raftkv lacks
     #[arg(long, conflicts_with = "from_etcd")]
     dry_run: bool,
+    /// with --dry-run: check this file, and ask no cluster
+    #[arg(long, value_name = "FILE", requires = "dry_run")]
+    #[arg(conflicts_with_all = ["from_etcd", "cut_over", "merge"])]
+    redis_conf: Option<PathBuf>,
     /// leave out what cannot be copied, instead of stopping
     #[arg(long, conflicts_with = "from_etcd")]
     partial: bool,
@@ -192,6 +198,7 @@ impl ImportOptions {
             replaces: self.replace,
             is_partial: self.partial,
             is_dry_run: self.dry_run,
+            redis_conf: self.redis_conf,
             is_forced: self.force,
             merge: self.merge.then(|| self.on_conflict.unwrap_or(OnConflict::Refuse)),
         })

@@ -323,6 +323,12 @@ A cluster with keys needs --replace or --merge. A merge first names the keys tha
 have with other contents. Any other import marks the cluster as incomplete until its end, so
 that it refuses etcd's clients. After an interruption, run the command again.
 
+--dry-run needs no cluster. If none is named and none runs on this machine, or with
+--redis-conf, it checks whether a single node can take Redis's place. It then names the keys,
+commands and settings that would stop that, and exits with 1 if there are any. It also says
+how much memory the node needs. Add --follow, so that it reads a snapshot, which has the
+search indexes.
+
 Exit status: 0 if the copy is complete; 1 if clients have changed the source meanwhile, if keys
 were left out, or if a replica has lost its master; 3 if the cluster was not changed; 4 if it
 failed half-way.

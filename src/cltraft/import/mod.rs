@@ -17,7 +17,7 @@ use super::backup::records::check_permission;
 use super::commands::{CliError, To, nothing_done, unless_enough};
 use super::progress::ProgressLine;
 use super::{Exit, complain};
-use crate::command_line::args::Output;
+use crate::command_line::args::{Options, Output};
 use crate::command_line::import::{EtcdSource, ImportPlan, OnConflict, RedisStep, Source};
 use crate::command_line::units::format_bytes;
 use etcd::Etcd;
@@ -26,6 +26,7 @@ use raftkv_kv::{ExistingKeys, LeaseId, Limits};
 use raftkv_raft::Index;
 use raftkv_util::json::Object;
 use redis::settings::UncopiedSetting;
+use redis::takeover_check::{TakeoverNeeds, run_without_cluster};
 use spool::Spool;
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -64,7 +65,7 @@ pub fn import(
     client: &mut Client,
     config: &ClientConfig,
     plan: &ImportPlan,
-    output: Output,
+    &Options { output, are_servers_guessed, .. }: &Options,
     out: &mut dyn Write,
 ) -> Result<Exit, CliError> {
     let to = &mut To { output, out };
@@ -73,7 +74,8 @@ pub fn import(
     {
         tls.warn();
     }
-    let exit = match &plan.source {
+    let checked = run_without_cluster(client, config, plan, are_servers_guessed, to);
+    let exit = checked.unwrap_or_else(|| match &plan.source {
         Source::Etcd(source) => {
             from_etcd(client, config, (source, existing_keys(plan)), output, to.out)
         }
@@ -84,7 +86,7 @@ pub fn import(
             RedisStep::Follow => redis::follow::follow(client, config, (source, plan), to),
             RedisStep::CutOver => redis::follow::cut_over(client, config, (source, plan), to),
         },
-    }?;
+    })?;
     unless_enough(to.out.flush())?;
     Ok(exit)
 }
@@ -103,6 +105,8 @@ struct Target {
     merge: Option<OnConflict>,
     /// In a dry run: the source's settings that the cluster does not get.
     uncopied_settings: Vec<UncopiedSetting>,
+    /// In a dry run without a cluster, once the source is read.
+    takeover: Option<TakeoverNeeds>,
 }
 
 impl Target {
@@ -116,6 +120,7 @@ impl Target {
             is_dry_run: false,
             merge: None,
             uncopied_settings: Vec::new(),
+            takeover: None,
         };
         // The cluster decides that in the end, but reading the source may take long.
         match keys > 0 && existing == ExistingKeys::Refuse && !target.capacity.may_be_incomplete() {
@@ -150,6 +155,7 @@ impl Target {
             is_dry_run: true,
             merge: None,
             uncopied_settings: Vec::new(),
+            takeover: None,
         }
     }
 

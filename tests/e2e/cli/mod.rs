@@ -29,6 +29,7 @@ mod secrets;
 mod single_node;
 mod small_disks;
 pub(crate) mod takeover;
+mod takeover_check;
 mod undo;
 mod users;
 mod verify;

@@ -395,6 +395,29 @@ fn a_dry_run_names_the_settings_that_stay_behind() {
 }
 
 #[test]
+#[ignore = "needs redis-server and valkey-server"]
+fn a_dry_run_without_a_cluster_names_what_would_stop_a_takeover() {
+    for source in [Valkey::start(), Valkey::start_redis()] {
+        let mut redis = Resp::over(source.connect());
+        succeed(&mut redis, "CONFIG SET repl-diskless-sync-delay 0");
+        succeed(&mut redis, "SET a 1");
+        let check = |status, parts: &[&str]| {
+            for more in [&[][..], &["--follow"]] {
+                let mut command = Command::new(env!("CARGO_BIN_EXE_cltraft"));
+                command.env_clear().args(["import", "--dry-run", "--redis-conf", "/dev/null"]);
+                expect(command.args(["--from-redis", &source.address()]).args(more), status, parts);
+            }
+        };
+        check(0, &["1 keys can be", "at least 128 MiB", "has all commands"]);
+        succeed(&mut redis, "CONFIG SET min-replicas-to-write 1");
+        check(1, &["min-replicas-to-write '1'", "has all commands"]);
+        succeed(&mut redis, "CONFIG SET min-replicas-to-write 0");
+        succeed(&mut redis, "PFSELFTEST");
+        check(1, &["raftkv lacks PFSELFTEST"]);
+    }
+}
+
+#[test]
 #[ignore = "needs redis-server"]
 fn a_merge_leaves_a_key_alone_that_a_client_creates_after_the_check() {
     let (cluster, source) = (started(&[]), Valkey::start_redis());

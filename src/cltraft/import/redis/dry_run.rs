@@ -48,12 +48,20 @@ pub(super) fn report(
 ) -> Result<Exit, CliError> {
     let (fit, bytes) = (target.capacity.check(footprint), footprint.store_bytes);
     let (missing, limit) = (info.map(missing_commands), target.capacity.store_bytes_max());
+    let memory = target.takeover.as_ref().map(|needs| needs.memory_bytes);
+    let obstacles = target.takeover.as_ref().map_or(&[][..], |needs| &needs.obstacles);
     let text = || {
         let mut lines = vec![format!("{copied} keys can be imported, and {refused} cannot")];
-        lines.push(match (&fit, limit.map(format_bytes)) {
-            (Err(why), _) => why.clone(),
-            (Ok(()), Some(limit)) => format!("the data fit: {} of {limit}", format_bytes(bytes)),
-            (Ok(()), None) => format!("the data take {}; no limit is known", format_bytes(bytes)),
+        lines.push(match (&fit, limit.map(format_bytes), memory) {
+            (Err(why), ..) => why.clone(),
+            (Ok(()), _, Some(memory)) => format!(
+                "without a cluster: the keys take {}, so a node needs a memory limit of at least {} \
+                 MiB, and more for growth and search indexes",
+                format_bytes(bytes),
+                memory >> 20
+            ),
+            (Ok(()), Some(limit), _) => format!("the data fit: {} of {limit}", format_bytes(bytes)),
+            (Ok(()), None, _) => format!("the data take {}; no limit is known", format_bytes(bytes)),
         });
         if let Some(policy) = target.merge {
             lines.extend((merge.conflicts > 0).then(|| merge.conflicts_in_words(policy)));
@@ -72,6 +80,7 @@ pub(super) fn report(
                 format!("raftkv lacks {name}, of which Redis has counted {calls} calls")
             })),
         }
+        lines.extend(obstacles.iter().map(|why| clean(why).to_string()));
         lines.extend(target.uncopied_settings.iter().map(|it| it.in_words()));
         lines.join("\n") + "\nthis was a dry run: nothing was changed\n"
     };
@@ -86,9 +95,12 @@ pub(super) fn report(
             .with_all("missing", missing.iter().flatten().map(command))
             .with_all("search", indexes.losses().map(|it| Object::default().with("lost", it)))
             .with("conflicts", merge.conflicts)
+            .with("memory_bytes", memory)
+            .with_all("obstacles", obstacles.iter().map(String::as_str))
             .with_all("settings", target.uncopied_settings.iter().map(|it| it.to_json()))
     })?;
     let lacks_nothing = refused + gaps + indexes.loss_count() == 0
+        && obstacles.is_empty()
         && merge.takes_all(target)
         && missing.is_none_or(|it| it.is_empty());
     Ok(if fit.is_ok() && lacks_nothing { Exit::Done } else { Exit::No })

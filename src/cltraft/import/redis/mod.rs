@@ -16,6 +16,7 @@ mod session;
 pub(super) mod settings;
 mod shards;
 mod snapshot;
+pub(super) mod takeover_check;
 mod words;
 
 pub(super) use scan::import;

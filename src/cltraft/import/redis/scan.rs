@@ -101,6 +101,14 @@ pub(in crate::import) fn import(
     Ok(Exit::No)
 }
 
+/// Only checks and counts what Redis has. Also returns the calls of its commands.
+pub(super) fn count(source: &RedisSource, target: &Target) -> Result<(Counts, Info), CliError> {
+    let mut shards = Shard::all_of(source).map_err(nothing_done)?;
+    let rounds: Vec<_> = shards.iter_mut().map(prepare).collect::<Result<_, _>>()?;
+    let (_, counts) = read_all(source, &mut shards, &rounds, target)?;
+    Ok((counts, Info::total_calls(shards.iter().map(|shard| &shard.info))))
+}
+
 /// Redis may have lost keys, so that "nothing was done" would be wrong.
 fn cluster_unchanged(why: String) -> CliError {
     CliError::Input(format!("{why}; the import is not done, and the cluster is unchanged"))

@@ -66,6 +66,16 @@ pub(in crate::import) fn import(
     Ok(if is_complete { Exit::Done } else { Exit::No })
 }
 
+/// Only checks and counts what the files have.
+pub(super) fn count(
+    file: &FileName,
+    target: &Target,
+    is_partial: bool,
+) -> Result<Counts, CliError> {
+    let read = SourceFiles::open(file).and_then(|files| files.read(target, is_partial));
+    Ok(read.map_err(nothing_done)?.1)
+}
+
 /// The length and the modification time of a regular file.
 type FileVersion = Option<(u64, SystemTime)>;
 

@@ -176,6 +176,37 @@ struct SnapshotCopy<'a> {
     counts: Counts,
 }
 
+impl<'a> SnapshotCopy<'a> {
+    fn read(source: &'a RedisSource, name: &str, target: &Target) -> Result<Self, String> {
+        complain("waiting for Redis's snapshot");
+        let mut attempts = 0;
+        loop {
+            attempts += 1;
+            let mut link = Link::open(source, name)?;
+            let (mut bytes, length) = link.snapshot()?;
+            // The stream has the removal of every key that expires, and may have a later time for it.
+            let source =
+                RdbSource { bytes: &mut bytes, name: "Redis's snapshot", length, now_ms: 0 };
+            match snapshot::read(source, target) {
+                Ok((spool, counts)) => return Ok(SnapshotCopy { link, spool, counts }),
+                Err(why) if bytes.is_cut && attempts < SNAPSHOT_ATTEMPTS => {
+                    complain(&format!("{why}; trying again"))
+                }
+                Err(why) => return Err(why),
+            }
+        }
+    }
+}
+
+/// Only checks and counts what Redis's snapshot has. Also returns Redis's report.
+pub(super) fn count(source: &RedisSource, target: &Target) -> Result<(Counts, Info), CliError> {
+    let info = RedisConnection::open(source).and_then(|mut redis| master_info(&mut redis));
+    let info = info.map_err(nothing_done)?;
+    check_backlog(&info).map_err(nothing_done)?;
+    let copy = SnapshotCopy::read(source, "raftkv-dry-run", target).map_err(nothing_done)?;
+    Ok((copy.counts, info))
+}
+
 enum StreamOutcome {
     CutOver {
         keys: u64,
@@ -188,23 +219,7 @@ enum StreamOutcome {
 
 impl<'a> Following<'a> {
     fn copy(&self) -> Result<SnapshotCopy<'a>, String> {
-        complain("waiting for Redis's snapshot");
-        let mut attempts = 0;
-        loop {
-            attempts += 1;
-            let mut link = Link::open(self.source, &self.name)?;
-            let (mut bytes, length) = link.snapshot()?;
-            // The stream has the removal of every key that expires, and may have a later time for it.
-            let source =
-                RdbSource { bytes: &mut bytes, name: "Redis's snapshot", length, now_ms: 0 };
-            match snapshot::read(source, &self.target) {
-                Ok((spool, counts)) => return Ok(SnapshotCopy { link, spool, counts }),
-                Err(why) if bytes.is_cut && attempts < SNAPSHOT_ATTEMPTS => {
-                    complain(&format!("{why}; trying again"))
-                }
-                Err(why) => return Err(why),
-            }
-        }
+        SnapshotCopy::read(self.source, &self.name, &self.target)
     }
 
     /// Empties the cluster for the first copy. Returns the only session that may write from then on.
