@@ -52,20 +52,6 @@ fn rules_of_requirepass(config: &Config) -> Vec<u8> {
     rules_from_scratch(users.get(DEFAULT_USER).expect("that user always exists"))
 }
 
-/// Redis would be open with such settings, so the operator does not expect `NOAUTH`.
-pub(super) fn warn_of_kept_login(config: &Config, logged: &Users) {
-    if config.redis.has_its_defaults
-        && config.logins.passwords.is_empty()
-        && config.logins.users.iter().all(|user| user.name != DEFAULT_USER)
-        && logged.get(DEFAULT_USER).is_some_and(|it| !it.is_on() || !it.needs_no_password())
-    {
-        warn!(
-            "the settings have no password, but clients must still log in, because users are stored \
-             with the data. To let everybody in, add the setting: user default on nopass ~* &* +@all"
-        );
-    }
-}
-
 impl WantedUser {
     fn change(&self) -> UsersChange<'_> {
         match &self.rules {
@@ -101,7 +87,8 @@ impl DeclaredUsers {
             let line = format!("{name}\n");
             all_names += &line;
             if is_default && config.logins.passwords.is_empty() {
-                // A lost line must not open the store, so the rules stay until there is a password.
+                // The rules stay until there is a password, because `ACL SETUSER` may have changed them.
+                // The declared passwords end like those of `--requirepass` (`users/required.rs`).
                 names += &line;
             } else {
                 let rules = is_default.then(|| rules_of_requirepass(config));

@@ -273,11 +273,9 @@ impl<D: Disk> Server<D> {
         access.require_password(&self.config, files, all_passwords, node, now);
         // The settings of a survivor still name its peers, and may be as outdated as theirs.
         let of_single = logged.as_ref().filter(|_| is_alone && self.config.members.len() == 1);
-        access.restore_password(of_single.and_then(|it| it.users.get(DEFAULT_USER)), now);
+        let default = of_single.and_then(|it| it.users.get(DEFAULT_USER));
+        access.restore_password(&self.config, default, now);
         self.start_writes.ends_overrides = of_single.is_some_and(|it| it.has_settings);
-        if let Some(logged) = logged.as_ref().filter(|_| !access.ends_login()) {
-            declared_users::warn_of_kept_login(&self.config, &logged.users);
-        }
         self.presume_users(logged.as_ref());
         self.peers.set_required_passwords(&self.config.logins.passwords, self.awaits_logins());
         self.peers.set_join_passwords(&self.config.logins.join_passwords);

@@ -40,7 +40,11 @@ fn connect_to(address: &str) -> TcpStream {
 }
 
 pub(super) fn client(cluster: &Cluster) -> Resp {
-    Resp::over(connect_to(&cluster.address(0)))
+    client_of(cluster, 0)
+}
+
+pub(super) fn client_of(cluster: &Cluster, node: usize) -> Resp {
+    Resp::over(connect_to(&cluster.address(node)))
 }
 
 fn logged_in(cluster: &Cluster, credentials: &str) -> Resp {
@@ -401,19 +405,64 @@ fn a_restart_ends_a_tried_password_and_keeps_one_of_acl_setuser() {
     }
 }
 
+/// Promise: No start opens a node that `ACL SETUSER` has closed.
 #[test]
-fn a_lost_requirepass_does_not_open_the_store() {
-    let mut cluster = Cluster::stopped(1, &[]);
-    start(&mut cluster, &["--requirepass", "a"]);
+fn a_password_of_the_settings_ends_with_them_and_what_acl_setuser_has_set_stays() {
+    let (flag, declared) = ("--requirepass a", "--user default on >a ~* +@all");
+    for (setting, command, login) in [
+        (flag, "PING", None),
+        (declared, "PING", None),
+        (flag, "CONFIG SET requirepass tried", None),
+        (flag, "ACL SETUSER default >b", Some("b")),
+        (declared, "ACL SETUSER default resetpass >b", Some("b")),
+        (flag, "ACL SETUSER default resetpass", Some("admin p")),
+        (flag, "ACL SETUSER default off", Some("admin p")),
+    ] {
+        let mut cluster = Cluster::stopped(1, &[]);
+        start(&mut cluster, &[setting]);
+        let mut operator = logged_in(&cluster, "a");
+        operator.expect(&[("SET a 1", "+OK"), ("ACL SETUSER admin on >p ~* +@all", "+OK")]);
+        assert!(operator.ask(command).starts_with('+'));
+        cluster.kill(0);
+        start(&mut cluster, &[]);
+        let reply = client(&cluster).ask("GET a");
+        assert!(reply.starts_with(if login.is_some() { "-NOAUTH" } else { "1" }), "{command}");
+        assert_ne!(client(&cluster).ask("AUTH a"), "+OK", "{command}");
+
+        // The same password is now data.
+        let mut operator = login.map_or_else(|| client(&cluster), |it| logged_in(&cluster, it));
+        operator.expect(&[("GET a", "1"), ("ACL SETUSER default on resetpass >a", "+OK")]);
+        cluster.kill(0);
+        start(&mut cluster, &[]);
+        assert!(client(&cluster).ask("GET a").starts_with("-NOAUTH"), "{command}");
+        logged_in(&cluster, "a").expect(&[("GET a", "1")]);
+    }
+}
+
+#[test]
+fn a_removed_password_stays_in_a_cluster_and_at_a_node_without_the_defaults_of_redis() {
+    let mut cluster = Cluster::stopped(2, &[]);
+    start(&mut cluster, &["--requirepass a"]);
     logged_in(&cluster, "a").expect(&[("SET a 1", "+OK")]);
+    let mut joiner = redis_server(&cluster, 1, &["--requirepass a", "--learner on"]);
+    joiner.env("RAFTKV_NAME", "raft-1");
+    joiner.env("RAFTKV_PEERS", format!("raft-0={}", cluster.address(0)));
+    cluster.start_command(1, joiner);
+    await_condition("the join", || client_of(&cluster, 1).pipeline(&["AUTH a", "GET a"])[1] == "1");
     cluster.kill(0);
-    start(&mut cluster, &["--requirepass", ""]);
-    let remedy = "user default on nopass ~* &* +@all";
-    cluster.await_log(0, remedy);
+    start(&mut cluster, &[]);
+    logged_in(&cluster, "a").expect(&[("SET a 2", "+OK")]);
     assert!(client(&cluster).ask("GET a").starts_with("-NOAUTH"));
-    cluster.kill(0);
-    start(&mut cluster, &[&format!("--{remedy}")]);
-    client(&cluster).expect(&[("SET a 1", "+OK")]);
+
+    let mut cluster = Cluster::stopped(1, &[]);
+    for flags in [&["--requirepass", "a"][..], &[]] {
+        let mut command = cluster.command(0);
+        command.args(flags);
+        cluster.start_command(0, command);
+        logged_in(&cluster, "a").expect(&[("SET a 1", "+OK")]);
+        assert!(client(&cluster).ask("GET a").starts_with("-NOAUTH"));
+        cluster.kill(0);
+    }
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! Tells a `--requirepass` that the operator has changed from one that was left behind.
+//! Tells a `--requirepass` that the operator has changed from one that was left behind. At a single
+//! node, it also tells the passwords that came from the settings from those of `ACL SETUSER`.
 //!
 //! Each node keeps its last setting in a file of its data directory. That works at every feature level,
 //! and no backup or restore touches it. Without the file, the setting counts as unchanged, unless the
@@ -68,6 +69,10 @@ impl PasswordHistory {
             self.setting = setting.to_vec();
             self.save();
         }
+    }
+
+    pub(super) fn has_in_setting(&self, hash: &PasswordHash) -> bool {
+        self.setting.contains(hash)
     }
 
     pub(super) fn has_changed(&self, setting: &[PasswordHash]) -> bool {

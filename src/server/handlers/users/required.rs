@@ -1,7 +1,8 @@
 //! `--requirepass`: after its start, and when the file of `--requirepass-file` changes, a node gives the
 //! user `default` these passwords, through the log. An unchanged setting replaces no password
 //! ([`super::password_history`]), except at the start of a single node. That start also ends a
-//! `CONFIG SET requirepass` ([`super::tried_password`]).
+//! `CONFIG SET requirepass` ([`super::tried_password`]), and in the place of a Redis the passwords that
+//! have left the settings. Those of `ACL SETUSER` stay, and so does `off`.
 //!
 //! Until that entry is applied, `default` may still be open to everybody, or have the replaced password.
 //! So a starting node presumes these passwords meanwhile, and does not serve (`node/service.rs`).
@@ -40,8 +41,8 @@ pub struct RequiredPassword {
     /// The version of the users that the history has seen.
     users_version: Index,
     stage: Stage,
-    /// The settings have all rules of `default`, which include these passwords.
-    is_declared: bool,
+    /// The passwords of `default` if the settings have all its rules. They include those of the flags.
+    declared: Option<Vec<PasswordHash>>,
     /// How many more attempts to write a changed setting the start waits for.
     awaited_attempts: u8,
 }
@@ -80,9 +81,29 @@ impl RequiredPassword {
         }
     }
 
+    fn note_setting(&mut self) {
+        let setting = hashes(&self.passwords);
+        self.history.note_setting(
+            self.declared.as_ref().filter(|_| setting.is_empty()).unwrap_or(&setting),
+        );
+    }
+
+    /// Like [`RequiredPassword::change`], for the start of a single node.
+    fn change_at_start(&self, default: &User, replaces_redis: bool) -> Option<Vec<PasswordHash>> {
+        if self.declared.is_some() {
+            return None;
+        }
+        let mut wanted = hashes(&self.passwords);
+        if wanted.is_empty() {
+            wanted = self.tried.before(default).or(passwords_of(default))?.to_vec();
+            wanted.retain(|hash| !(replaces_redis && self.history.has_in_setting(hash)));
+        }
+        (passwords_of(default) != Some(&wanted[..])).then_some(wanted)
+    }
+
     /// The passwords that `default` shall get. `None`: it keeps those that it has.
     fn change(&self, node: &Node) -> Option<Vec<PasswordHash>> {
-        if self.is_declared {
+        if self.declared.is_some() {
             return None;
         }
         if self.restored.is_some() {
@@ -123,6 +144,7 @@ impl Access {
             // The file may have changed while the node read its log.
             file.forget();
         }
+        let declared = config.logins.users.iter().find(|user| user.name == DEFAULT_USER);
         let required = self.required.insert(RequiredPassword {
             passwords: Vec::new(),
             file,
@@ -136,7 +158,7 @@ impl Access {
             restored: None,
             users_version: 0,
             stage: Stage::Settled,
-            is_declared: config.logins.users.iter().any(|user| user.name == DEFAULT_USER),
+            declared: declared.map(|it| it.user.password_hashes().to_vec()),
             awaited_attempts: 0,
         });
         required.begin(config.logins.passwords.clone(), now);
@@ -148,19 +170,23 @@ impl Access {
 
     /// Call this after [`Access::require_password`]. `default` is that user at the end of a single
     /// node's log. `None`: the node is no single one, so its settings may be outdated.
-    pub fn restore_password(&mut self, default: Option<&User>, now: Instant) {
+    pub fn restore_password(&mut self, config: &Config, default: Option<&User>, now: Instant) {
         let Some(required) = &mut self.required else { return };
-        let setting = hashes(&required.passwords);
-        required.restored = default.filter(|_| !required.is_declared).and_then(|default| {
-            let wanted =
-                if setting.is_empty() { required.tried.before(default)? } else { &setting[..] };
-            (passwords_of(default) != Some(wanted)).then(|| wanted.to_vec())
-        });
+        let replaces_redis = config.redis.has_its_defaults;
+        required.restored = default.and_then(|it| required.change_at_start(it, replaces_redis));
         if required.restored.is_some() {
             required.stage = Stage::NotBefore(now);
             required.awaited_attempts = START_ATTEMPTS_MAX;
-        } else {
-            required.tried.forget();
+            return;
+        }
+        required.tried.forget();
+        // A new node has no log yet.
+        let is_single =
+            default.is_some() || (required.declared.is_some() && config.members.len() == 1);
+        if replaces_redis && is_single && required.passwords.is_empty() {
+            // Declared passwords will end with their line. One that has left the settings is data from
+            // now on, if `ACL SETUSER` gives it again.
+            required.note_setting();
         }
     }
 
@@ -175,7 +201,7 @@ impl Access {
     }
 
     /// Whether the start is about to let everybody in again.
-    pub(crate) fn ends_login(&self) -> bool {
+    fn ends_login(&self) -> bool {
         self.required.as_ref().is_some_and(|it| it.restored.as_ref().is_some_and(Vec::is_empty))
     }
 
@@ -219,8 +245,12 @@ impl Access {
         required.look_at_file(now);
         match required.stage {
             Stage::Written(index) if index <= node.machine().applied() => {
-                if required.passwords.is_empty() {
-                    info!("the restart has ended an earlier CONFIG SET requirepass");
+                if required.restored.as_ref().is_some_and(Vec::is_empty) {
+                    warn!(
+                        "the user {DEFAULT_USER} now has no password, because the settings have none"
+                    );
+                } else if required.passwords.is_empty() {
+                    info!("the restart has ended the password of an earlier requirepass");
                 } else {
                     info!("the user {DEFAULT_USER} now has the password of --requirepass");
                 }
@@ -239,7 +269,7 @@ impl Access {
             }
             _ => return Vec::new(),
         }
-        required.history.note_setting(&hashes(&required.passwords));
+        required.note_setting();
         if required.restored.take().is_some() {
             required.tried.forget();
         }
