@@ -61,6 +61,7 @@ impl<D: Disk> Server<D> {
             Message::Listener { listener, event } => {
                 self.receive_listener_event(from, listener, event)
             }
+            Message::Saves(report) => self.receive_saves(from, report, now),
             Message::SearchState(state) => self.replica.inputs().note_search_state(from, state),
             Message::SentinelPort(port) => self.peers.note_sentinel_port(from, port),
             Message::Subscribers(counts) => {

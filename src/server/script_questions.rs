@@ -29,7 +29,8 @@ impl<D: Disk> Server<D> {
             Local::Cluster(query) => Question::Cluster(query),
             Local::Admin(Admin::MemoryStats) => Question::MemoryStats,
             Local::Admin(Admin::LastSave) => {
-                put_integer(&mut reply, self.handlers.redis.saves.last_at_s() as i64);
+                // The script may come from a client of the standalone port.
+                put_integer(&mut reply, self.handlers.redis.saves.last_at_s(true) as i64);
                 return reply;
             }
             Local::Frequency(db, key) => return frequency_reply(self.replica.node(), *db, key),

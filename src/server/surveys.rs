@@ -10,7 +10,9 @@ use super::silence::Links;
 use raftkv_host as host;
 use raftkv_host::stamp::unix_ms;
 use raftkv_net::ConnId;
-use raftkv_protocol::binary::message::{Counters, Finding, ListenerEvent, Message, Query};
+use raftkv_protocol::binary::message::{
+    Counters, Finding, ListenerEvent, Message, Query, SaveOrder, SaveReport,
+};
 use raftkv_protocol::redis::{Clients, SlowLogQuery};
 use raftkv_raft::NodeId;
 use raftkv_wal::Disk;
@@ -40,6 +42,32 @@ impl<D: Disk> Server<D> {
     pub(super) fn tick_surveys(&mut self, now: Instant) {
         self.note_removals();
         self.follow_surveyable(now);
+        self.follow_saves(now);
+    }
+
+    fn follow_saves(&mut self, now: Instant) {
+        let (saves, peers) = (&mut self.handlers.redis.saves, &self.peers);
+        let report = saves.follow_members(self.replica.node(), &|id| peers.saves_of(id, now));
+        self.peers.share_saves(&mut self.net, report);
+    }
+
+    #[cold]
+    pub(super) fn receive_saves(&mut self, from: NodeId, report: SaveReport, now: Instant) {
+        self.peers.note_saves(from, report);
+        self.follow_saves(now);
+    }
+
+    fn spread_save(&mut self, id: u64, wanted: SaveOrder, members: &[NodeId], now: Instant) {
+        let order = self.handlers.redis.saves.shared.give_order(wanted, self.config.number);
+        self.follow_saves(now);
+        let message = Message::Query { id, query: Query::Save(order) };
+        for &member in members {
+            if !self.peers.shares_saves(member)
+                || !self.peers.send_for_clients(&mut self.net, member, &message, now)
+            {
+                self.handlers.redis.surveys.note_finding(member, id, Finding::Count(0));
+            }
+        }
     }
 
     #[cold]
@@ -67,6 +95,10 @@ impl<D: Disk> Server<D> {
             }
             let (id, query, members) =
                 (survey.id, survey.findings.query.clone(), survey.awaited.clone());
+            if let Query::Save(wanted) = query {
+                self.spread_save(id, wanted, &members, now);
+                continue;
+            }
             if let Query::Statistics { with_commands } = query {
                 self.record_counts(with_commands, now);
                 self.send_counters(&members, with_commands, now);
@@ -91,6 +123,9 @@ impl<D: Disk> Server<D> {
             && survey.findings.error.is_none()
         {
             survey.findings.error = self.error_of_pause(order, &survey.findings);
+        } else if matches!(survey.findings.query, Query::Save(_)) {
+            let (shared, node) = (&self.handlers.redis.saves.shared, self.replica.node());
+            survey.findings.error = shared.error_of_order(node, &survey.findings.found_at);
         }
         for conn in survey.deliver(&mut self.handlers.all.redis()) {
             // `INFO` must not wait until the requests of other clients are answered.
@@ -166,6 +201,7 @@ impl<D: Disk> Server<D> {
             Query::Statistics { with_commands } => {
                 self.record_counts(with_commands, now);
                 self.send_counters(&[from], with_commands, now);
+                self.follow_saves(now);
                 return Finding::Gauges(self.view(now).gauges());
             }
             Query::ResetStatistics => handlers.reset_own_stats(),
@@ -187,6 +223,12 @@ impl<D: Disk> Server<D> {
             }
             Query::Scripts { hashes } => {
                 return handlers.redis.scripts.texts_of(&hashes, FINDING_BYTES_MAX);
+            }
+            Query::Save(order) => {
+                handlers.redis.saves.shared.receive_order(order, self.config.number);
+                // The report leaves first, because it may have a higher order.
+                self.follow_saves(now);
+                return Finding::Count(1);
             }
             Query::Pause(_) => unreachable!("its answer may have to wait"),
         }

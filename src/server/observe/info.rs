@@ -391,10 +391,18 @@ impl View<'_> {
         let (files, has_space) = (saves.files.as_deref(), storage.space == DiskSpace::Ok);
         let changes =
             files.map_or(node.machine().applied() - snapshot_index, |it| it.rdb.changes(node));
+        let all = saves.of_all(self.port.is_standalone());
+        let changes = changes.max(all.is_some_and(|it| it.has_changes()).into());
+        let awaited = all.map(|it| it.in_progress()).unwrap_or_default();
+        let failed = all.map(|it| it.failed()).unwrap_or_default();
         let is_saving = files.map(|it| it.in_progress().rdb);
-        let is_saving = is_saving.unwrap_or(storage.is_taking_snapshot || saves.is_wanted());
-        let rdb_status = status(has_space && files.is_none_or(|it| it.rdb.error.is_none()));
-        let aof_status = status(has_space && files.is_none_or(|it| it.aof.error.is_none()));
+        let is_saving =
+            awaited.rdb || is_saving.unwrap_or(storage.is_taking_snapshot || saves.is_wanted());
+        let is_rewriting = awaited.aof || files.is_some_and(|it| it.in_progress().aof);
+        let rdb_status =
+            status(has_space && !failed.rdb && files.is_none_or(|it| it.rdb.error.is_none()));
+        let aof_status =
+            status(has_space && !failed.aof && files.is_none_or(|it| it.aof.error.is_none()));
         let appends = files.is_none_or(|it| it.failure_to_append().is_none());
         let aof_times = files.map(|it| it.aof.times).unwrap_or_default();
         fields(&[
@@ -402,14 +410,14 @@ impl View<'_> {
             ("async_loading", &0),
             ("rdb_changes_since_last_save", &changes),
             ("rdb_bgsave_in_progress", &u8::from(is_saving)),
-            ("rdb_last_save_time", &saves.last_at_s()),
+            ("rdb_last_save_time", &saves.last_at_s(self.port.is_standalone())),
             ("rdb_last_bgsave_status", &rdb_status),
             ("rdb_last_bgsave_time_sec", &saves.times().last_s()),
             ("rdb_current_bgsave_time_sec", &saves.times().current_s(self.now)),
-            ("rdb_saves", &saves.count()),
+            ("rdb_saves", &all.map_or(saves.count(), |it| it.ledger.count)),
             ("rdb_last_cow_size", &0),
             ("aof_enabled", &u8::from(files.is_none_or(|it| it.is_append_only()))),
-            ("aof_rewrite_in_progress", &u8::from(files.is_some_and(|it| it.in_progress().aof))),
+            ("aof_rewrite_in_progress", &u8::from(is_rewriting)),
             ("aof_rewrite_scheduled", &0),
             ("aof_last_rewrite_time_sec", &aof_times.last_s()),
             ("aof_current_rewrite_time_sec", &aof_times.current_s(self.now)),

@@ -82,7 +82,9 @@ impl View<'_> {
     pub(super) fn sections_of_all(&self, wanted: &[String], totals: &Counters) -> Sections {
         let mut sections =
             self.sections_for(wanted, &self.handlers.counts.commands.with_totals(totals));
-        for total in totals.iter() {
+        // The sum of the members' saves would rise before the last member has saved.
+        let has_own_count = self.handlers.redis.saves.of_all(true).is_some();
+        for total in totals.iter().filter(|it| !(has_own_count && it.name == "rdb_saves")) {
             let text = match total.kind {
                 CounterKind::Field => total.value(0).to_string(),
                 CounterKind::CpuMicros => format!("{:.6}", total.value(0) as f64 / 1e6),

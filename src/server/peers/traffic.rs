@@ -5,7 +5,7 @@ use super::durability::DurableIndexes;
 use super::link::Link;
 use raftkv_kv::FeatureLevel;
 use raftkv_net::Net;
-use raftkv_protocol::binary::message::{MemoryReport, Message, Ping, Topic};
+use raftkv_protocol::binary::message::{MemoryReport, Message, Ping, SaveReport, Topic};
 use raftkv_protocol::http1::exposition::Decimal;
 use raftkv_protocol::http1::histogram::{ETCD_ROUND_TRIP_SECONDS, Histogram};
 use raftkv_raft::{NodeId, number};
@@ -50,6 +50,12 @@ pub struct Traffic {
     /// What this node, and what the peer, has said last on the present connection.
     sent_listeners: bool,
     listeners: bool,
+    /// The report of this node's saves that was sent last on the present connection.
+    pub(super) sent_saves: Option<SaveReport>,
+    /// The peer's last report. It outlasts the connection, because a save that has ended stays so.
+    pub(super) saves: Option<SaveReport>,
+    /// That report has come on the present connection.
+    pub(super) has_reported_saves: bool,
 }
 
 impl Traffic {
@@ -74,6 +80,9 @@ impl Traffic {
             has_sent_sentinel_port: false,
             sent_listeners: false,
             listeners: false,
+            sent_saves: None,
+            saves: None,
+            has_reported_saves: false,
         }
     }
 
@@ -87,6 +96,8 @@ impl Traffic {
         self.has_sent_sentinel_port = false;
         (self.sent_listeners, self.listeners) = Default::default();
         (self.unsent_topics, self.durable) = Default::default();
+        self.sent_saves = None;
+        self.has_reported_saves = false;
     }
 
     fn is_ping_due(&self, now: Instant) -> bool {

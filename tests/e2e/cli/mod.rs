@@ -7,6 +7,7 @@ mod backup_of_collections;
 mod bench;
 mod buckets;
 mod cltraft;
+mod cluster_saves;
 mod databases;
 mod disabled_commands;
 mod documents;

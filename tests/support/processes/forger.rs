@@ -16,8 +16,8 @@ use std::net::TcpStream;
 
 /// Longer than any message that a node sends to one.
 const PAYLOAD_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// `AskClock`, `Ping`, `KnownMembers`, `LongTurn` and the reports of memory, which a node sends unasked.
-const NOTICES: [u8; 8] = [0x62, 0x66, 0x70, 0x74, 0x77, 0x7a, 0x7b, 0x7d];
+/// `AskClock`, `Ping`, `KnownMembers`, `LongTurn` and the reports, which a node sends unasked.
+const NOTICES: [u8; 9] = [0x62, 0x66, 0x70, 0x74, 0x77, 0x7a, 0x7b, 0x7d, 0x80];
 
 pub struct Forger {
     stream: TcpStream,
@@ -30,7 +30,16 @@ pub struct Forger {
 impl Forger {
     /// Says hello, and returns the reply too. Unless it claims to know the cluster's secret, it then
     /// shows credentials without a password. If those are refused, the refusal is the reply.
-    pub fn connect(cluster: &Cluster, to: usize, mut speaker: Speaker) -> (Forger, HelloReply) {
+    pub fn connect(cluster: &Cluster, to: usize, speaker: Speaker) -> (Forger, HelloReply) {
+        Forger::connect_with(cluster, to, speaker, VERSION_MAX)
+    }
+
+    pub fn connect_with(
+        cluster: &Cluster,
+        to: usize,
+        mut speaker: Speaker,
+        version_max: u16,
+    ) -> (Forger, HelloReply) {
         let info = cluster.info(to).expect("it answers");
         let (cluster_id, mut shows_credentials) = (hex(&info["cluster_id"]), false);
         if let Speaker::Peer { limits, nonce, .. } = &mut speaker {
@@ -39,8 +48,7 @@ impl Forger {
             *limits = Some(Limits { key_bytes_max, value_bytes_max });
             shows_credentials = nonce.is_none();
         }
-        let hello =
-            Hello { version_min: VERSION_MIN, version_max: VERSION_MAX, cluster_id, speaker };
+        let hello = Hello { version_min: VERSION_MIN, version_max, cluster_id, speaker };
         let (key, mut said) = (ProcessKey::from_seed(&from_fn(|_| fastrand::u8(..))), Vec::new());
         hello.encode(&mut said);
         key.append(&mut said, &[0; 32]);
@@ -96,14 +104,16 @@ impl Forger {
 
     /// Skips notices, which need no answer. `None`: the connection has ended.
     pub fn next_payload(&mut self) -> Option<Vec<u8>> {
+        let is_notice = |payload: &[u8]| payload.first().is_some_and(|it| NOTICES.contains(it));
+        std::iter::from_fn(|| self.next_frame()).find(|payload| !is_notice(payload))
+    }
+
+    pub fn next_frame(&mut self) -> Option<Vec<u8>> {
         loop {
             let step = frame::next_frame(&self.received, PAYLOAD_BYTES_MAX);
             if let FrameStep::Frame { payload, consumed } = step.expect("a node sends frames") {
                 let payload = payload.to_vec();
                 self.received.drain(..consumed);
-                if payload.first().is_some_and(|kind| NOTICES.contains(kind)) {
-                    continue;
-                }
                 return Some(payload);
             }
             let mut buffer = vec![0; 64 * 1024];

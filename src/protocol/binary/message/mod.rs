@@ -5,6 +5,7 @@
 
 mod bodies;
 mod counters;
+mod saves;
 mod surveys;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,7 @@ pub use bodies::{
     Publication, SubscriberCounts, Topic,
 };
 pub use counters::{Counter, CounterKind, Counters};
+pub use saves::{MemberSaves, SaveLedger, SaveOrder, SaveReport};
 pub use surveys::{Finding, ListenerEvent, PauseOrder, Query, SlowEntry};
 
 use super::peer;
@@ -69,6 +71,7 @@ pub enum Message {
         id: u64,
         query: Query,
     },
+    Saves(SaveReport),
     SearchState(SearchState),
     /// The sender's `--sentinel-port`, which the other members name to their clients.
     SentinelPort(u16),
@@ -126,6 +129,7 @@ newer_kinds! {
     Subscribers = 0x7d;
     SearchState = 0x7e;
     FailedClient = 0x7f;
+    Saves = 0x80;
 }
 
 impl Message {
@@ -154,6 +158,7 @@ impl Message {
             Message::Finding { .. } => NewerKind::Finding,
             Message::Counters { .. } => NewerKind::Counters,
             Message::Listener { .. } => NewerKind::Listener,
+            Message::Saves(_) => NewerKind::Saves,
             Message::SearchState(_) => NewerKind::SearchState,
             Message::SentinelPort(_) => NewerKind::SentinelPort,
             Message::Subscribers(_) => NewerKind::Subscribers,
@@ -208,6 +213,7 @@ impl Message {
                 put_u64(out, *listener);
                 event.put(out);
             }
+            Message::Saves(report) => report.put(out),
             Message::SearchState(state) => put_u8(out, *state as u8),
             Message::SentinelPort(port) => put_u16(out, *port),
             Message::Subscribers(counts) => counts.put(out),
@@ -249,6 +255,7 @@ impl Message {
             },
             NewerKind::AskDurable => Message::Durability(Durability::Ask(reader.u64("index")?)),
             NewerKind::Durable => Message::Durability(Durability::Has(reader.u64("index")?)),
+            NewerKind::Saves => Message::Saves(SaveReport::read(reader)?),
             NewerKind::SearchState => {
                 let state = SearchState::ALL.get(usize::from(reader.u8("search state")?));
                 Message::SearchState(*state.ok_or(Malformed("search state"))?)

@@ -1,6 +1,6 @@
 //! What members ask and tell each other about their Redis clients.
 
-use super::Counters;
+use super::{Counters, SaveOrder};
 use crate::redis::{ClientKind, Clients, PauseScope};
 use raftkv_util::codec::{
     Malformed, Reader, put_blob, put_bool, put_i64, put_list, put_option, put_u8, put_u64,
@@ -37,6 +37,8 @@ pub enum Query {
         hashes: Vec<Vec<u8>>,
     },
     Pause(PauseOrder),
+    /// From version 14 on. The order gets its number when the query leaves.
+    Save(SaveOrder),
 }
 
 /// `CLIENT PAUSE` or `UNPAUSE`.
@@ -190,6 +192,10 @@ impl Query {
                 put_u8(out, 10);
                 order.put(out);
             }
+            Query::Save(order) => {
+                put_u8(out, 11);
+                order.put(out);
+            }
         }
     }
 
@@ -212,6 +218,7 @@ impl Query {
             },
             9 => Query::Scripts { hashes: read_blobs(reader)? },
             10 => Query::Pause(PauseOrder::read(reader)?),
+            11 => Query::Save(SaveOrder::read(reader)?),
             _ => return Err(Malformed("kind of a query")),
         })
     }

@@ -136,6 +136,20 @@ fn a_pause_has_its_documented_bytes() {
 }
 
 #[test]
+fn an_order_to_save_and_a_report_have_their_documented_bytes() {
+    let long = u64::to_be_bytes;
+    let order = SaveOrder { number: 2, rdb: true, aof: false, lifts_mark: true };
+    let of_order = [&long(2)[..], &[1, 0, 1]].concat();
+    let query = Message::Query { id: 7, query: Query::Save(order) };
+    assert_only_encoding(query, &[&[0x69][..], &long(7), &[11], &of_order].concat());
+    let ledger = SaveLedger { order, settled: 1, last_at_s: 3, count: 4 };
+    let own = MemberSaves { ended: 5, last_at_s: 6, is_ready: true, ..MemberSaves::default() };
+    let of_own = [&[1][..], &long(5), &long(6), &[0, 1, 0, 0, 0]].concat();
+    let documented = [&[0x80][..], &of_order, &long(1), &long(3), &long(4), &of_own].concat();
+    assert_only_encoding(Message::Saves(SaveReport { ledger, own: Some(own) }), &documented);
+}
+
+#[test]
 fn a_forward_names_its_client_before_the_older_fields() {
     let body = ForwardBody::Submission(Request::Get { key: b"a"[..].into() }.into());
     let forward = Forward { id: 41, client: 7, users: 12, term: None, body };

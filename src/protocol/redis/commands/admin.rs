@@ -20,7 +20,8 @@ const ROWS: &[Row] = &[
         .doc("SAVE", "write a snapshot at this node, and wait for it")
         .differs("Other clients are served meanwhile. Writes are durable without it. A node in the \
             place of a Redis also writes \
-            [Redis's files](docs/guides/swap-the-image.md#back-up-and-restore)."),
+            [Redis's files](docs/guides/swap-the-image.md#back-up-and-restore), in a cluster at \
+            [all nodes](#all-nodes-as-one-server)."),
     command("bgsave", between(0, 1), NoScript, "@admin @slow @dangerous", &[], bgsave)
         .doc("BGSAVE [SCHEDULE]", "the same without waiting")
         .differs("During a save it is no error: another one follows if needed. A node in the place of \
@@ -28,7 +29,7 @@ const ROWS: &[Row] = &[
     command("bgrewriteaof", exactly(0), NoScript, "@admin @slow @dangerous", &[], bgrewriteaof)
         .doc("BGREWRITEAOF", "the same as BGSAVE, but for Redis's append-only files"),
     command("lastsave", exactly(0), Anywhere, "@admin @fast @dangerous", &[], |_| admin(Admin::LastSave))
-        .doc("LASTSAVE", "the time of this node's last save, or of its start"),
+        .doc("LASTSAVE", "the time of the last save, or of the start"),
     command("replconf", at_least(0), Apart, "@admin @slow @dangerous", &[], replconf)
         .doc("REPLCONF option value [option value ...]", "say what SYNC is to send")
         .differs("Only `capa`, `rdb-only` and `rdb-filter-only functions`, which `redis-cli` sends, \

@@ -15,6 +15,7 @@ mod running_save;
 mod running_save_tests;
 mod save_barrier;
 mod saves;
+mod shared_saves;
 
 pub use file_saves::FileSaves;
 pub use latency::Latency;
@@ -64,7 +65,7 @@ impl RedisHandler {
                 context.say(self, |out, _| put_simple(out, reply))
             }
             Admin::LastSave => {
-                let at_s = state.saves.last_at_s();
+                let at_s = state.saves.last_at_s(self.info.port.is_standalone());
                 context.say_number(self, at_s as i64)
             }
             Admin::WaitForDisk { needed, .. } if needed.own && context.node.keeps_nothing() => {

@@ -1,6 +1,7 @@
 //! Snapshots on request, and the clients that wait for this node's disk in `SAVE` or `WAITAOF`.
 
 use super::FileSaves;
+use super::shared_saves::SharedSaves;
 use crate::admission::Step;
 use crate::handlers::context::Context;
 use crate::handlers::redis::RedisHandler;
@@ -71,6 +72,7 @@ pub struct Saves {
     waiters: BTreeMap<ConnId, Waiter>,
     /// `None`: the node has replaced no Redis, so a save is only a snapshot.
     pub files: Option<Box<FileSaves>>,
+    pub shared: SharedSaves,
 }
 
 #[derive(Debug)]
@@ -82,11 +84,19 @@ struct Waiter {
 
 #[derive(Debug)]
 enum Awaited {
-    /// The entry that the snapshot includes, and the number of the save of Redis's files.
-    Snapshot(Index, u64),
+    /// The entry that the snapshot includes, and the save of Redis's files.
+    Snapshot(Index, AwaitedFiles),
     Log(AwaitedEntry),
     /// The last entry that this node had when it was told to sync every write.
     EarlierWrites(Index),
+}
+
+#[derive(Debug)]
+enum AwaitedFiles {
+    /// The number of this node's save.
+    Own(u64),
+    /// The number of an order to all members, and the reply if it has not reached some.
+    All(u64, Option<String>),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -107,6 +117,7 @@ impl Default for Saves {
             times: SaveTimes::default(),
             waiters: BTreeMap::new(),
             files: None,
+            shared: SharedSaves::default(),
         }
     }
 }
@@ -118,8 +129,9 @@ impl Saves {
 
     /// In seconds of Unix time. A request counts even if the newest snapshot lacked nothing, because
     /// scripts wait for this time to change.
-    pub fn last_at_s(&self) -> u64 {
-        self.files.as_ref().map_or(self.last_at_s, |files| files.last_at_s)
+    pub fn last_at_s(&self, is_standalone: bool) -> u64 {
+        let own = self.files.as_ref().map_or(self.last_at_s, |files| files.last_at_s);
+        self.of_all(is_standalone).map_or(own, |all| all.ledger.last_at_s)
     }
 
     pub fn count(&self) -> u64 {
@@ -136,6 +148,19 @@ impl Saves {
 
     pub fn forget(&mut self, conn: ConnId) {
         self.waiters.remove(&conn);
+    }
+
+    /// Returns the number of the save. `None`: the node keeps no files of Redis.
+    pub(super) fn want_files(
+        &mut self,
+        kinds: FileKinds,
+        lifts_mark: bool,
+        written: Index,
+    ) -> Option<u64> {
+        let files = self.files.as_mut()?;
+        files.next_lifts_mark |= lifts_mark;
+        files.barrier.is_needed = true;
+        Some(files.want(kinds, written))
     }
 
     fn look(&mut self, newest: Index, now: Instant) {
@@ -156,19 +181,16 @@ impl Awaited {
         &self,
         node: &Node,
         snapshots: Snapshots,
-        files: Option<&FileSaves>,
+        saves: &Saves,
         now: Instant,
     ) -> Option<Vec<u8>> {
         let mut reply = Vec::new();
         match *self {
-            Awaited::Snapshot(_, save) if files.is_some_and(|it| !it.has_ended(save)) => {
-                return None;
-            }
-            Awaited::Snapshot(index, _) => match files.and_then(|it| it.rdb.error.as_ref()) {
-                Some(what) => put_error(&mut reply, &format!("ERR {what}")),
-                None if index <= snapshots.newest => put_simple(&mut reply, "OK"),
-                None if snapshots.lack_space => put_error(&mut reply, NO_SPACE),
-                None => return None,
+            Awaited::Snapshot(index, ref files) => match files.result(saves, node)? {
+                Err(error) => put_error(&mut reply, &error),
+                Ok(()) if index <= snapshots.newest => put_simple(&mut reply, "OK"),
+                Ok(()) if snapshots.lack_space => put_error(&mut reply, NO_SPACE),
+                Ok(()) => return None,
             },
             Awaited::EarlierWrites(index)
                 if node.sync_rules().may_show_unsynced() && node.synced_index() < index =>
@@ -179,6 +201,23 @@ impl Awaited {
             Awaited::Log(entry) => return entry.reply(node, now),
         }
         Some(reply)
+    }
+}
+
+impl AwaitedFiles {
+    /// `None`: the save has not ended.
+    fn result(&self, saves: &Saves, node: &Node) -> Option<Result<(), String>> {
+        let files = saves.files.as_deref();
+        let elsewhere = match *self {
+            AwaitedFiles::Own(save) if files.is_some_and(|it| !it.has_ended(save)) => return None,
+            AwaitedFiles::Own(_) => None,
+            AwaitedFiles::All(order, _) if saves.shared.awaits(order) => return None,
+            AwaitedFiles::All(order, ref unreached) => {
+                unreached.clone().or_else(|| saves.shared.error_of_save(node, order))
+            }
+        };
+        let own = files.and_then(|it| it.rdb.error.as_ref()).map(|what| format!("ERR {what}"));
+        Some(own.or(elsewhere).map_or(Ok(()), Err))
     }
 }
 
@@ -212,7 +251,18 @@ impl RedisHandler {
     pub(super) fn save(&mut self, context: &mut Context<'_>) -> Step {
         let index = begin_snapshot(context);
         let save = self.begin_file_save(context, FileKinds { rdb: true, aof: false }, true);
-        self.wait_for(context, Awaited::Snapshot(index, save))
+        self.wait_for(context, Awaited::Snapshot(index, AwaitedFiles::Own(save)))
+    }
+
+    /// `SAVE`, after its survey. It waits for the members that save, even if others are `unreached`.
+    pub(crate) fn save_at_all(
+        &mut self,
+        context: &mut Context<'_>,
+        unreached: Option<String>,
+    ) -> Step {
+        let index = begin_snapshot(context);
+        let order = context.shared.redis.saves.shared.ledger.order.number;
+        self.wait_for(context, Awaited::Snapshot(index, AwaitedFiles::All(order, unreached)))
     }
 
     /// Returns the number of the save.
@@ -225,10 +275,7 @@ impl RedisHandler {
         // A follower answers a write before it has applied it.
         let written =
             self.written.max(self.written_earlier).max(context.node.raft().known_commit());
-        let Some(files) = &mut context.shared.redis.saves.files else { return 0 };
-        files.next_lifts_mark |= lifts_mark;
-        files.barrier.is_needed = true;
-        files.want(kinds, written)
+        context.shared.redis.saves.want_files(kinds, lifts_mark, written).unwrap_or(0)
     }
 
     pub(super) fn wait_for_disk(
@@ -290,8 +337,7 @@ impl Saves {
         }
         let mut answered = Vec::new();
         for (conn, waiter) in std::mem::take(&mut self.waiters) {
-            let Some(reply) = waiter.awaited.reply(node, snapshots, self.files.as_deref(), now)
-            else {
+            let Some(reply) = waiter.awaited.reply(node, snapshots, self, now) else {
                 self.waiters.insert(conn, waiter);
                 continue;
             };

@@ -5,7 +5,8 @@ use crate::admission::Step;
 use crate::handlers::context::{Context, Question};
 use crate::handlers::redis::RedisHandler;
 use raftkv_node::Node;
-use raftkv_protocol::binary::message::Query;
+use raftkv_protocol::binary::message::{Query, SaveOrder};
+use raftkv_protocol::redis::resp::put_simple;
 use raftkv_protocol::redis::{
     Action, Admin, Call, ClientCommand, Clients, LatencyQuery, Local, ScriptCall, ScriptName,
     ScriptQuery, Setting, SlowLogQuery, TransactionCommand,
@@ -167,8 +168,18 @@ impl RedisHandler {
             }
             Local::Tracking(options) => Query::Listen { client: options.redirect? },
             Local::Info { sections } => query_of_info(sections)?,
+            // A node that has just started learns of the last save only from the others.
+            Local::Admin(Admin::LastSave) => Query::Statistics { with_commands: false },
             Local::Admin(Admin::Latency(LatencyQuery::Histogram(_))) => {
                 Query::Statistics { with_commands: true }
+            }
+            Local::Admin(
+                command @ (Admin::Save | Admin::BeginSave(_) | Admin::BeginRewrite(_)),
+            ) => {
+                context.shared.redis.saves.of_all(self.info.port.is_standalone())?;
+                let aof = matches!(command, Admin::BeginRewrite(_));
+                let lifts_mark = !matches!(command, Admin::BeginSave(_));
+                Query::Save(SaveOrder { number: 0, rdb: !aof, aof, lifts_mark })
             }
             Local::ResetStats => Query::ResetStatistics,
             Local::SlowLog(SlowLogQuery::Get(count)) => Query::SlowEntries { count: *count as u64 },
@@ -232,6 +243,13 @@ impl RedisHandler {
             Local::Admin(Admin::Latency(LatencyQuery::Histogram(names))) => {
                 let stats = context.shared.counts.commands.with_totals(&found.totals);
                 context.said(self, stats.histograms(names, self.version()))
+            }
+            Local::Admin(Admin::Save) => self.save_at_all(context, found.error.clone()),
+            Local::Admin(Admin::BeginSave(reply) | Admin::BeginRewrite(reply)) => {
+                match &found.error {
+                    Some(error) => context.say_error(self, error),
+                    None => context.say(self, |out, _| put_simple(out, reply)),
+                }
             }
             Local::ResetStats => context.say_ok(self),
             Local::SlowLog(SlowLogQuery::Get(count)) => {

@@ -6,7 +6,7 @@
 //!
 //! A survey needs no leader, and never fails: it leaves out a member that does not answer in time. That
 //! time runs from the member's oldest unanswered query, so a frozen member delays clients only once.
-//! Only `CLIENT PAUSE` and `UNPAUSE` fail without a member (`server/pauses.rs`).
+//! Only pauses (`server/pauses.rs`) and saves (`admin/shared_saves.rs`) fail without a member.
 
 pub(super) mod commands;
 pub(crate) mod ledger;
