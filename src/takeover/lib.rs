@@ -70,6 +70,7 @@ pub fn decide_on_disk(config: &mut Config) {
 #[cold]
 pub fn run(config: &Config) -> Result<(), String> {
     let files = RedisFiles::of(config);
+    other_stores::check_sole_save(config, &files)?;
     other_stores::check_defaults(config, &files.dir)?;
     other_stores::check(&files.dir, &config.data_dir)?;
     let Some(found) = files.any_existing() else { return Ok(()) };

@@ -4,6 +4,7 @@
 //! So a changed setting looks like a second server, unless the first one runs. And `srvraft` has another
 //! default directory than `redis-server`.
 
+use super::{RedisFiles, SAVED_FILES};
 use raftkv_config::{Config, DATA_SUBDIRECTORY};
 use raftkv_wal::{Disk, FileDisk, WalError, holds_log, holds_snapshot};
 use std::fs;
@@ -27,6 +28,24 @@ fn has_unused_data(path: &Path) -> bool {
     }
     let names = FileDisk::open_existing(path).ok().and_then(|disk| disk.list().ok());
     names.is_some_and(|names| holds_log(&names) || holds_snapshot(&names))
+}
+
+/// Fails if a new cluster would begin beside the save of a node without persistence. The directory of
+/// that node has only the list of its saves, while a member that has left its cluster keeps its lock.
+#[cold]
+pub(super) fn check_sole_save(config: &Config, files: &RedisFiles) -> Result<(), String> {
+    let entries = fs::read_dir(&config.data_dir).into_iter().flatten().flatten();
+    let has_only_list = entries.map(|it| it.file_name()).eq([SAVED_FILES]);
+    let is_single = config.members.keys().eq([&config.number]);
+    let Some(save) = files.any_existing().filter(|_| has_only_list && !is_single) else {
+        return Ok(());
+    };
+    Err(format!(
+        "only a single node loads {}. For a new cluster, start {} once without peers. To join an \
+         existing cluster, move Redis's files away",
+        save.display(),
+        config.name
+    ))
 }
 
 /// Fails if a new store would begin in the default directory of one program, while that of the other

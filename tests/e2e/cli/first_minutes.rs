@@ -17,8 +17,7 @@ fn directory(cluster: &Cluster) -> impl AsRef<Path> {
     cluster.data_dir(0).parent().expect("it has one").to_owned()
 }
 
-/// The steps of "From one node to three" in docs/guides/operations.md. Loopback addresses stand for
-/// machines.
+/// Loopback addresses stand for machines.
 #[test]
 fn a_node_without_a_name_serves_alone_and_grows_into_a_cluster() {
     let mut cluster = Cluster::stopped(3, &[]);

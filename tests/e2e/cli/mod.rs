@@ -14,6 +14,7 @@ mod documents;
 mod examples;
 mod first_lines;
 mod first_minutes;
+mod growth;
 mod indexes;
 mod locks;
 mod moving;
