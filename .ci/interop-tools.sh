@@ -7,7 +7,7 @@ source .ci/tools.sh
 need_debian chromium curl etcd-client etcd-server golang-go golang-gopkg-redis.v5-dev iproute2 mount \
     nghttp2-client node-redis nodejs openssl php-cli php-illuminate-events php-illuminate-queue \
     php-illuminate-redis php-redis postgresql procps prometheus python3 \
-    redis-server redis-tools ruby ruby-redis ruby-sidekiq util-linux
+    redis-server redis-tools rsync ruby ruby-redis ruby-sidekiq util-linux
 need_conda kubernetes kubernetes-server=1.34.3 kubernetes-client=1.34.3 kubernetes-helm=4.2.0
 need_conda valkey valkey-server=9.1.0
 need_conda redis redis-server=8.8.0

@@ -3,6 +3,7 @@
 
 use super::{Server, ServerError};
 use raftkv_host as host;
+use raftkv_takeover::NewestFiles;
 use raftkv_wal::Disk;
 use std::time::Instant;
 
@@ -25,6 +26,10 @@ impl<D: Disk> Server<D> {
             }
         }
         if let Some(files) = &mut self.handlers.redis.saves.files {
+            let wal = self.replica.wal();
+            let snapshot = wal.snapshots().last().map_or(0, |it| it.position.index);
+            let newest = NewestFiles { segment: wal.active_segment(), snapshot };
+            files.note_newest(newest, self.replica.node());
             files.go_on(self.replica.inputs(), now);
             files.append(&self.replica, self.replica.node(), now);
             if files.lacks_space() && !self.replica.free_space().map_err(ServerError::Wal)? {

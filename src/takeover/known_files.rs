@@ -38,6 +38,8 @@ const TITLE: &str = "raftkv saved-files 2\n";
 #[derive(Default)]
 pub struct KnownFiles {
     files: Vec<KnownFile>,
+    /// The list has been copied since the node wrote it.
+    pub is_copy: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -120,7 +122,7 @@ impl KnownFiles {
                 None => files.extend(KnownFile::parse(line)),
             }
         }
-        KnownFiles { files }
+        KnownFiles { files, is_copy: !is_unmoved && text.contains("\nlist ") }
     }
 
     /// The last line of a receipt.
@@ -171,7 +173,7 @@ impl KnownFiles {
             let is_it = |file: &&mut KnownFile| file.name == name_of(path) && file.hash == *hash;
             self.files.iter_mut().filter(is_it).for_each(|file| file.stamp = stamp_at(path));
         }
-        if self.files == before {
+        if self.files == before && !self.is_copy {
             return Ok(());
         }
         let mut syncs = Syncs::default();

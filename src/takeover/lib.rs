@@ -7,6 +7,7 @@
 mod file_hashes;
 mod journal;
 mod known_files;
+mod newest;
 mod other_stores;
 mod plan;
 mod redis_files;
@@ -21,10 +22,12 @@ pub use journal::{
     is_marked,
 };
 pub use known_files::{KnownFiles, SAVED_FILES};
+pub use newest::{NEWEST_FILE, NewestFiles, NoteOrigin};
 pub use plan::TakeoverPlan;
 pub use redis_files::RedisFiles;
-pub use saving::{COMMENT_START, FileKinds, FileSave, comment_on_base};
+pub use saving::{COMMENT_START, DISPUTED_FILE, FileKinds, FileSave, comment_on_base};
 pub use sent_file::{SentFile, UnlistedFiles};
+pub use stamp::is_untouched;
 pub use syncs::Syncs;
 
 use nix::spawn::{PosixSpawnAttr, PosixSpawnFileActions, posix_spawnp};
@@ -73,7 +76,10 @@ pub fn run(config: &Config) -> Result<(), String> {
     other_stores::check_sole_save(config, &files)?;
     other_stores::check_defaults(config, &files.dir)?;
     other_stores::check(&files.dir, &config.data_dir)?;
-    let Some(found) = files.any_existing() else { return Ok(()) };
+    let is_mixed = NoteOrigin::of(&config.data_dir) == NoteOrigin::CopyOverLaterFiles;
+    let Some(found) = files.any_existing().or(is_mixed.then(|| files.snapshot())) else {
+        return Ok(());
+    };
     let program = std::env::current_exe().unwrap_or_default().with_file_name("cltraft");
     let why = match execute(&plan::command_line(&program, config, &files, config.redis.databases()))
     {
@@ -82,12 +88,19 @@ pub fn run(config: &Config) -> Result<(), String> {
             let dir = files.dir.display();
             return Err(format!("Redis's files in {dir} are not taken over: the cause is above"));
         }
-        Ok(None) => "was killed, perhaps for lack of memory".into(),
+        // It may have been loading a restore, so the node's own data will not do.
+        Ok(None) => {
+            return Err(format!(
+                "Redis's {} is not read: {} was killed, perhaps for lack of memory",
+                found.display(),
+                program.display()
+            ));
+        }
         Ok(_) => "has failed, and may be of another version".into(),
         Err(error) => format!("cannot be run: {error}"),
     };
     let what = format!("Redis's {} is not read: {} {why}", found.display(), program.display());
-    if !has_own_data(&config.data_dir) {
+    if is_mixed || !has_own_data(&config.data_dir) {
         return Err(format!("{what}. To start without Redis's data, move its files away"));
     }
     log::warn!("{what}. The node starts with its own data");

@@ -1,5 +1,5 @@
 //! Puts an RDB file where Redis would load it: under `dbfilename`, as the base of the append-only files,
-//! or both. Both are links to one file, where the file system has links.
+//! or both. Those are two files, because `cp` would write through a link, and replace both.
 //!
 //! Each file is written under a temporary name, so a save that fails leaves the earlier files. The names
 //! of the append-only files never change, and their increment has no writes, so a copy of their
@@ -11,10 +11,11 @@
 
 use super::journal::MARK;
 use super::known_files::KnownFile;
-use super::stamp::stamp_of;
+use super::stamp::attach_stamp;
 use super::syncs::release;
 use super::{FileHashes, KnownFiles, RedisFiles, Syncs};
 use raftkv_host::aio::SyncKind;
+use raftkv_host::private_files;
 use rustix::fs::{Advice, fadvise, fstatvfs};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -24,6 +25,9 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use xxhash_rust::xxh3::Xxh3;
 
+/// An empty file in the data directory: the node has run on beside a file that it has not left. Redis
+/// would have overwritten that file, so a start cannot tell whether it is a restore.
+pub const DISPUTED_FILE: &str = "disputed";
 /// What the first save adds to the names of Redis's own files.
 const ORIGINAL_EXTENSION: &str = "before-raftkv";
 /// A file is synced whenever it has so many new bytes, so that the syncs of the log never queue behind
@@ -53,34 +57,21 @@ struct NewFile {
     file: Rc<File>,
     temporary: PathBuf,
     path: PathBuf,
-    /// The file is a second name of another one, through which it gets its bytes.
-    is_link: bool,
     hash: Xxh3,
     unsynced_bytes: usize,
 }
 
 impl NewFile {
-    /// The new file is a link to `same`, if possible.
-    fn create(
-        path: PathBuf,
-        same: Option<&NewFile>,
-        files: &RedisFiles,
-        data_dir: &Path,
-    ) -> io::Result<Self> {
+    fn create(path: PathBuf, files: &RedisFiles, data_dir: &Path) -> io::Result<Self> {
         let temporary = temporary_path(&path, files, data_dir);
-        // A crash may have left this name as a link to a finished file.
+        // A crash may have left this name.
         let _ = remove(&temporary);
-        let is_link = same.is_some_and(|same| fs::hard_link(&same.temporary, &temporary).is_ok());
-        let file = File::options().read(true).write(true).create_new(!is_link).open(&temporary)?;
-        let file = Rc::new(file);
-        Ok(NewFile { file, temporary, path, is_link, hash: Xxh3::new(), unsynced_bytes: 0 })
+        let file = Rc::new(File::create_new(&temporary)?);
+        Ok(NewFile { file, temporary, path, hash: Xxh3::new(), unsynced_bytes: 0 })
     }
 
     fn write(&mut self, bytes: &[u8], syncs: &mut Syncs) -> io::Result<()> {
         self.hash.update(bytes);
-        if self.is_link {
-            return Ok(());
-        }
         if self.unsynced_bytes == 0 {
             // This drops the synced pages. With dirty ones, the call could wait for the disk.
             let _ = fadvise(&*self.file, 0, None, Advice::DontNeed);
@@ -111,7 +102,7 @@ impl FileSave {
             [(kinds.aof, files.part("1.base.rdb")), (kinds.rdb, files.snapshot())]
         {
             if is_wanted {
-                copies.push(NewFile::create(path, copies.first(), files, data_dir)?);
+                copies.push(NewFile::create(path, files, data_dir)?);
             }
         }
         Ok(FileSave {
@@ -124,7 +115,12 @@ impl FileSave {
     }
 
     /// Fails if the save would replace a restore. Returns false until it has read enough to tell.
-    pub fn check(&self, files: &RedisFiles, hashes: &mut FileHashes) -> io::Result<bool> {
+    pub fn check(
+        &self,
+        files: &RedisFiles,
+        data_dir: &Path,
+        hashes: &mut FileHashes,
+    ) -> io::Result<bool> {
         let mut replaced: Vec<_> = self.new.iter().map(|copy| copy.path.clone()).collect();
         if self.has_manifest {
             replaced.extend(parts(files)?);
@@ -133,7 +129,7 @@ impl FileSave {
         for path in replaced.iter().filter(|path| path.is_file()) {
             let Some(hash) = hashes.of(path)? else { return Ok(false) };
             if !self.known.has(path, hash) {
-                return Err(may_be_restore(path));
+                return Err(dispute(path, data_dir));
             }
         }
         Ok(true)
@@ -144,7 +140,7 @@ impl FileSave {
         let Some(NewFile { file, .. }) = self.new.first().filter(|_| bytes > 0) else {
             return Ok(true);
         };
-        let needed = (bytes * self.new.iter().filter(|copy| !copy.is_link).count()) as u64;
+        let needed = (bytes * self.new.len()) as u64;
         let disk = fstatvfs(file)?;
         Ok(disk.f_bavail.saturating_mul(disk.f_frsize) >= reserved_bytes + needed
             || file.metadata()?.dev() != self.log_device)
@@ -165,12 +161,11 @@ impl FileSave {
         syncs: &mut Syncs,
     ) -> io::Result<()> {
         if self.has_manifest {
-            let mut increment = NewFile::create(files.increment(), None, files, data_dir)?;
+            let mut increment = NewFile::create(files.increment(), files, data_dir)?;
             increment.write(if is_outdated { MARK } else { b"" }, syncs)?;
-            let mut manifest = NewFile::create(files.part("manifest"), None, files, data_dir)?;
+            let mut manifest = NewFile::create(files.part("manifest"), files, data_dir)?;
             let text = manifest_text(&files.appendfilename, self.new[0].hash.digest());
             manifest.write(text.as_bytes(), syncs)?;
-            // A `dump.rdb` that is linked to the base needs the manifest's comment, so it comes last.
             self.new.insert(1, manifest);
             // The increment goes first, because one of Redis must never follow the new base.
             self.new.insert(0, increment);
@@ -182,7 +177,7 @@ impl FileSave {
                 path,
                 hash.digest(),
                 Some(state),
-                Some(stamp_of(file)?),
+                Some(attach_stamp(file)?),
             ));
         }
         self.known.write_next(&self.listed, data_dir, syncs)
@@ -263,7 +258,8 @@ pub(super) fn temporary_path(path: &Path, files: &RedisFiles, data_dir: &Path) -
     files.dir.join(format!("temp-{owner}-{name}.tmp"))
 }
 
-pub(super) fn may_be_restore(path: &Path) -> io::Error {
+pub(super) fn dispute(path: &Path, data_dir: &Path) -> io::Error {
+    let _ = private_files::create(&data_dir.join(DISPUTED_FILE));
     io::Error::other(format!(
         "this node has not written {}, so it may be a restore. Restart the node to learn how to load \
          it, or move it away",

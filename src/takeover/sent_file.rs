@@ -49,7 +49,7 @@ impl UnlistedFiles {
     /// Takes the file for the node's own under each name that has it when its client leaves. A copy that
     /// comes later is a restore. Returns whether any name has it.
     pub fn add(&mut self, sent: &SentFile, files: &RedisFiles) -> bool {
-        // A client that writes to `dump.rdb` also writes to the file's other name.
+        // 0.9.0 has linked the two, so a client that writes to `dump.rdb` may write to the base too.
         let mut paths = vec![files.snapshot(), files.part("1.base.rdb")];
         paths.retain(|path| sent.seems_to_be_at(path).unwrap_or(false));
         for path in &paths {

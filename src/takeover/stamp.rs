@@ -1,11 +1,13 @@
 //! Tells a file from a copy of it. `chmod`, `chown`, a link and a rename keep a file's stamp.
 
-use rustix::fs::{AtFlags, StatxFlags, statx};
+use rustix::fs::{AtFlags, StatxFlags, XattrFlags, fsetxattr, getxattr, statx};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use xxhash_rust::xxh3::xxh3_64;
+
+const ATTRIBUTE: &str = "user.raftkv.stamp";
 
 /// A hash of the inode and of the time of birth.
 pub(super) fn identity_of(file: &File) -> io::Result<u64> {
@@ -27,4 +29,18 @@ fn hash(parts: [i64; 3]) -> u64 {
 
 pub(super) fn stamp_at(path: &Path) -> Option<u64> {
     stamp_of(&File::open(path).ok()?).ok()
+}
+
+/// Returns the stamp of a complete file. The file keeps it too, if it can have extended attributes.
+pub(super) fn attach_stamp(file: &File) -> io::Result<u64> {
+    let stamp = stamp_of(file)?;
+    let _ = fsetxattr(file, ATTRIBUTE, &stamp.to_be_bytes(), XattrFlags::empty());
+    Ok(stamp)
+}
+
+/// Whether a node has saved this very file. That needs no list, which may have been replaced.
+pub fn is_untouched(path: &Path) -> bool {
+    let mut attached = [0; 8];
+    getxattr(path, ATTRIBUTE, &mut attached).is_ok()
+        && stamp_at(path) == Some(u64::from_be_bytes(attached))
 }

@@ -13,7 +13,7 @@ use super::{Disk, Wal, WalError};
 use raftkv_raft::Position;
 use std::io;
 
-pub(super) const FILE: &str = "committed-users";
+pub const FILE: &str = "committed-users";
 const TITLE: &str = "raftkv committed users 1";
 
 fn encode(cluster_id: u64, Position { index, term }: Position) -> String {
@@ -25,6 +25,13 @@ fn decode(bytes: &[u8], cluster_id: u64) -> Option<Position> {
     let mut numbers = numbers.skip(1).map(|word| u64::from_str_radix(word, 16).ok());
     let position = Position { index: numbers.next()??, term: numbers.next()?? };
     (encode(cluster_id, position).as_bytes() == bytes).then_some(position)
+}
+
+/// The entry that the file names, for whichever cluster.
+pub(super) fn entry_in(disk: &impl Disk) -> Option<Position> {
+    let bytes = disk.read(FILE).ok()?;
+    let cluster_id = str::from_utf8(&bytes).ok()?.strip_prefix(TITLE)?.split_whitespace().next()?;
+    decode(&bytes, u64::from_str_radix(cluster_id, 16).ok()?)
 }
 
 impl<D: Disk> Wal<D> {

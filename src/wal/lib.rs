@@ -148,6 +148,7 @@ mod snapshots;
 mod tail;
 mod undo;
 
+pub use committed_users::FILE as COMMITTED_USERS_FILE;
 pub use disk::{Disk, DiskRequest, FileDisk, InFlight};
 pub use error::WalError;
 pub use error::is_full;
@@ -158,7 +159,7 @@ pub use identity::{Identity, LEAVE_FILE};
 pub use marker::LOG_BEGINS_ANEW;
 pub use node_disk::NodeDisk;
 pub use raftkv_host::aligned::Aligned;
-pub use reading::{StoredHistory, StoredSnapshot};
+pub use reading::{Salvage, StoredHistory, StoredSnapshot};
 pub use room::SPARES_MAX;
 pub use segment::VERSION as LOG_VERSION;
 pub use segment::holds_log;

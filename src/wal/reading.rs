@@ -3,11 +3,10 @@
 
 use super::entries::{LogFiles, Places};
 use super::replay::{Replay, Stop};
-use super::segment;
 use super::snapshots::file::{self, SnapshotHeader, SnapshotProblem};
-use super::tail;
 use super::undo::UndoFile;
 use super::{BLOCK_BYTES, Disk, SnapshotFile, WalError};
+use super::{committed_users, marker, segment, snapshots, tail};
 use raftkv_raft::{Entry, Index, Position};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -229,5 +228,46 @@ impl StoredHistory {
         }
         LogFiles { disk: &self.disk, places: &self.places, name_of: &segment::file_name }
             .read(first..=synced, READ_BYTES)
+    }
+}
+
+/// The newest state of a directory whose files may be of different times, or incomplete.
+#[derive(Debug)]
+pub struct Salvage {
+    /// The newest whole snapshot, and the entries that continue it.
+    pub history: StoredHistory,
+    /// That is the end of the log, and nothing is marked as lost.
+    pub is_whole: bool,
+    /// Some segments do not lead to the newest one.
+    pub has_gap: bool,
+    /// A later entry has changed the users.
+    pub lacks_users: bool,
+}
+
+impl Salvage {
+    /// The node must not run.
+    pub fn read(folder: &Path) -> Result<Self, WalError> {
+        let disk = ReadOnlyDisk { root: folder.to_owned() };
+        let names = disk.list().map_err(|e| WalError::io("list", folder.to_owned(), e))?;
+        let snapshot = snapshots::find(&disk, &names)?.finished.pop();
+        let base = snapshot.map_or(Position { index: 0, term: 0 }, |it| it.file.position);
+        let mut runs = Replay::read(&disk, &names, 0)?.runs;
+        let has_gap = runs.len() > 1;
+        let connected = runs.iter().rposition(|it| it.shape.term_at(base.index) == Some(base.term));
+        let is_whole = connected.is_some_and(|at| at + 1 == runs.len() && runs[at].hole.is_none())
+            && !names.iter().any(|name| name == marker::FILE);
+        let (mut places, mut unsynced, mut last_index) =
+            (Places::default(), Vec::new(), base.index);
+        if let Some(run) = connected.map(|at| runs.swap_remove(at)) {
+            if is_whole {
+                unsynced = tail::read_unsynced(&disk, &run.standing)?;
+            }
+            last_index = run.shape.last().index + unsynced.len() as Index;
+            places = run.places;
+        }
+        let lacks_users = committed_users::entry_in(&disk).is_some_and(|it| it.index > last_index);
+        let states = vec![base];
+        let history = StoredHistory { disk, places, unsynced, states, last_index, damage: None };
+        Ok(Salvage { history, is_whole, has_gap, lacks_users })
     }
 }

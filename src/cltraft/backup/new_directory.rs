@@ -5,14 +5,15 @@ use raftkv_config::{cluster_id, segment_bytes_in, split_name};
 use raftkv_host::private_files;
 use raftkv_kv::Machine;
 use raftkv_node::REREAD_BYTES;
-use raftkv_raft::{FOUNDING_TERM, HardState, Member, Membership, NodeId, Position, node_id};
+use raftkv_raft::{FOUNDING_TERM, HardState, Index, Member, Membership, NodeId, Position, node_id};
 use raftkv_replica::{INDEX_JUMP, write_first_snapshot};
 use raftkv_wal::{
-    Disk, FileDisk, Identity, NO_EARLIER_PASSWORDS, PASSWORDS_FILE, SnapshotKind, Wal, WalConfig,
-    WalError,
+    COMMITTED_USERS_FILE, DECLARED_USERS_FILE, Disk, FileDisk, Identity, NO_EARLIER_PASSWORDS,
+    PASSWORDS_FILE, SnapshotKind, TRIED_PASSWORD_FILE, Wal, WalConfig, WalError,
 };
 use std::collections::BTreeMap;
-use std::io::Write;
+use std::fs;
+use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -22,6 +23,8 @@ pub(crate) struct NewDirectory {
     wal: Wal<FileDisk>,
     id: NodeId,
     name: String,
+    /// The cluster begins after this index.
+    earlier_index: Index,
 }
 
 impl NewDirectory {
@@ -43,13 +46,35 @@ impl NewDirectory {
             wal,
             id: node_id(number, incarnation),
             name: name.to_owned(),
+            earlier_index: 0,
         }))
+    }
+
+    /// The cluster gets the users of the node in `earlier`, whose log has reached `index`. The files
+    /// beside them say which passwords and users the settings have made.
+    pub fn succeed(&mut self, earlier: &Path, index: Index) -> Result<(), CliError> {
+        self.earlier_index = index;
+        for name in [PASSWORDS_FILE, TRIED_PASSWORD_FILE, DECLARED_USERS_FILE, COMMITTED_USERS_FILE]
+        {
+            let path = earlier.join(name);
+            match fs::read(&path) {
+                Ok(bytes) => write_file(&self.path.join(name), &bytes)?,
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                Err(error) => {
+                    return Err(CliError::Input(format!(
+                        "cannot read {}: {error}",
+                        path.display()
+                    )));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// The cluster exists once its snapshot has its name. After a crash before that, the directory
     /// counts as empty.
     pub fn begin_cluster(self, machine: &mut Machine, address: &str) -> Result<(), CliError> {
-        let NewDirectory { path, mut wal, id, name } = self;
+        let NewDirectory { path, mut wal, id, name, earlier_index } = self;
         let member = Member { name, address: address.to_owned(), is_voter: true };
         let membership = Membership {
             cluster_id: fastrand::u64(1..),
@@ -58,11 +83,15 @@ impl NewDirectory {
             level: machine.membership().level,
             ..Membership::default()
         };
-        let position =
-            Position { index: machine.applied_revision() + INDEX_JUMP, term: FOUNDING_TERM };
+        let index = (machine.applied_revision() + INDEX_JUMP).max(earlier_index + 1);
+        let position = Position { index, term: FOUNDING_TERM };
         machine.forget_import();
         machine.begin_cluster(position.index, Rc::new(membership));
-        prefer_configured_password(&path)?;
+        // The node's `--requirepass` is newer than the backup. Without this file, the node would take
+        // that setting for one that the cluster has replaced, and keep the backup's password.
+        if earlier_index == 0 {
+            write_file(&path.join(PASSWORDS_FILE), NO_EARLIER_PASSWORDS.as_bytes())?;
+        }
         write_first_snapshot(&mut wal, machine, position).map_err(not_done)?;
         // A start of the node would do the rest after this.
         wal.finish_snapshot(SnapshotKind::Own).map_err(perhaps_done)?;
@@ -72,12 +101,9 @@ impl NewDirectory {
     }
 }
 
-/// The node's `--requirepass` is newer than the backup. Without this file, the node would take that
-/// setting for one that the cluster has replaced, and keep the backup's password.
-fn prefer_configured_password(data_dir: &Path) -> Result<(), CliError> {
-    let path = data_dir.join(PASSWORDS_FILE);
-    let written = private_files::create(&path).and_then(|mut file| {
-        file.write_all(NO_EARLIER_PASSWORDS.as_bytes())?;
+fn write_file(path: &Path, bytes: &[u8]) -> Result<(), CliError> {
+    let written = private_files::create(path).and_then(|mut file| {
+        file.write_all(bytes)?;
         file.sync_all()
     });
     written.map_err(|error| {

@@ -928,8 +928,8 @@ impl Machine {
     }
 
     /// For a state that begins another cluster.
-    pub fn forget_users(&mut self) {
-        self.users = Users::default();
+    pub fn replace_users(&mut self, users: Users) {
+        self.users = users;
     }
 
     /// Also ends the following, for a backup that begins another cluster.

@@ -6,7 +6,10 @@ use raftkv_raft::Index;
 use std::fmt;
 
 #[derive(Default, Clone, Copy)]
-pub(super) struct ChangeCount(pub u64);
+pub(super) struct ChangeCount {
+    pub count: u64,
+    pub expired_digest: u64,
+}
 
 /// Shows no contents, so equal states look alike.
 impl fmt::Debug for ChangeCount {
@@ -18,12 +21,18 @@ impl fmt::Debug for ChangeCount {
 impl Store {
     /// Of all databases.
     pub fn changes(&self) -> u64 {
-        self.databases().map(|(_, store)| store.changes.0).sum()
+        self.databases().map(|(_, store)| store.changes.count).sum()
+    }
+
+    /// What expiry has taken from [`Store::digest`]. The wrapping sum of the two stays the same while
+    /// keys and fields only expire.
+    pub fn expired_digest(&self) -> u64 {
+        self.changes.expired_digest
     }
 
     #[inline]
     pub(crate) fn count_changes(&mut self, count: usize) {
-        self.changes.0 += count as u64;
+        self.changes.count += count as u64;
     }
 
     /// Like [`Store::remove_key`], for a key that expires or is evicted. Redis counts neither.

@@ -90,7 +90,12 @@ impl Store {
         at: EntryMoment,
     ) -> (i64, bool) {
         let (mut left, mut keys) = (items_max, 0);
+        let mut digest_before = None;
         for db in 0..self.databases().count() {
+            if self.database_mut(db as crate::redis::Db).next_due(name, at.now_ms).is_none() {
+                continue;
+            }
+            digest_before.get_or_insert_with(|| self.digest());
             let store = self.database_mut(db as crate::redis::Db);
             while left > 0
                 && let Some(key) = store.next_due(name, at.now_ms)
@@ -104,9 +109,13 @@ impl Store {
                         store.collections.look_ahead_at_due();
                     }
                 } else {
-                    store.remove_due_fields(&key, &mut left, at);
+                    store.uncounted(|store| store.remove_due_fields(&key, &mut left, at));
                 }
             }
+        }
+        if let Some(before) = digest_before {
+            let taken = before.wrapping_sub(self.digest());
+            self.changes.expired_digest = self.changes.expired_digest.wrapping_add(taken);
         }
         (keys, left == 0)
     }

@@ -71,7 +71,7 @@ impl Store {
     pub(crate) fn free_slowly(&mut self, mut other: Store) {
         self.history.succeed(std::mem::take(&mut other.history));
         self.views = std::mem::take(&mut other.views);
-        self.changes.0 += other.changes();
+        self.changes.count += other.changes();
         other.commit();
         other.thaw();
         for mut database in std::mem::take(&mut other.others.0).into_iter().chain([other]) {

@@ -282,7 +282,7 @@ impl Recording {
                 Held::Item(_) => drop(store.drop_collection(&key)),
             }
         }
-        store.changes.0 += self.changes;
+        store.changes.count += self.changes;
         // A start executes the entry, so it counts in full towards the next snapshot.
         store.add_work(self.work.saturating_sub(store.work() - work_before));
     }

@@ -2,8 +2,7 @@
 //! them all. Otherwise it has one command that no Redis knows, so that none loads the base alone, and
 //! the data are in the journal.
 //!
-//! Save points and `BGSAVE` do not empty it. A job that copies the directory meanwhile could get the old
-//! base and the empty increment, and in Redis those saves leave the directory alone.
+//! Expiry sets no mark, because the base has the time at which each key expires.
 
 use crate::{KnownFiles, RedisFiles};
 use std::fs::{self, File};

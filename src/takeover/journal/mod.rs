@@ -26,7 +26,7 @@ pub use synced::is_earlier_journal;
 pub use applied::JournalSource;
 
 use super::RedisFiles;
-use super::saving::{remove, retire_originals, temporary_path};
+use super::saving::{dispute, remove, retire_originals, temporary_path};
 use super::syncs::release;
 use raftkv_raft::Index;
 use raftkv_wal::SnapshotFile;
@@ -54,8 +54,8 @@ pub struct JournalPlace<'a> {
 pub struct Journal {
     present: Option<Writer>,
     next: Option<Writer>,
-    /// The next journal has caught up once, and that part is synced or on its way.
-    is_next_sealed: bool,
+    /// The entry at which the next journal has first caught up. That part is synced or on its way.
+    next_sealed_at: Option<Index>,
     /// The last entry that the sync in flight covers.
     syncing: Option<Index>,
     sync_at: Instant,
@@ -83,7 +83,7 @@ impl Journal {
         Journal {
             present: None,
             next: None,
-            is_next_sealed: false,
+            next_sealed_at: None,
             syncing: None,
             sync_at: now,
             checked: None,
@@ -95,6 +95,11 @@ impl Journal {
             needs_save: false,
             error: None,
         }
+    }
+
+    /// Whether the append-only files stay current without a save.
+    pub fn is_kept(&self) -> bool {
+        self.present.is_some()
     }
 
     /// Whether a further step can follow at once.
@@ -118,10 +123,10 @@ impl Journal {
     }
 
     /// Fails while another file is in the journal's place.
-    pub fn check(&self, files: &RedisFiles) -> io::Result<()> {
-        let path = files.journal();
+    pub fn check(&self, place: &JournalPlace<'_>) -> io::Result<()> {
+        let path = place.files.journal();
         match self.present.as_ref().map(|writer| writer.is_at(&path)) {
-            Some(Ok(false)) => Err(super::saving::may_be_restore(&path)),
+            Some(Ok(false)) => Err(dispute(&path, place.data_dir)),
             _ => Ok(()),
         }
     }
@@ -152,7 +157,7 @@ impl Journal {
     ) -> io::Result<()> {
         let path = place.files.journal();
         match self.present.as_ref().map(|writer| writer.is_at(&path)) {
-            Some(Ok(false)) => return Err(super::saving::may_be_restore(&path)),
+            Some(Ok(false)) => return Err(dispute(&path, place.data_dir)),
             Some(Err(error)) if error.kind() == ErrorKind::NotFound => self.begin_anew(place),
             _ => {}
         }
@@ -176,7 +181,7 @@ impl Journal {
     /// Frees the journal's disk space for a save. Returns whether it had any.
     pub fn give_way(&mut self, place: &JournalPlace<'_>, now: Instant) -> bool {
         let has_files = self.present.is_some() || self.next.is_some();
-        let gives_way = has_files && self.check(place.files).is_ok();
+        let gives_way = has_files && self.check(place).is_ok();
         if gives_way {
             self.fail(place, &no_space(), now);
         }
@@ -194,7 +199,7 @@ impl Journal {
 
     /// Removes the journal, unless another file is in its place.
     pub fn remove(&mut self, place: &JournalPlace<'_>) {
-        let is_own = self.check(place.files).is_ok();
+        let is_own = self.check(place).is_ok();
         if self.present.take_if(|_| is_own).is_some() {
             let _ = synced::forget(place.data_dir);
             let _ = remove(&place.files.journal());
@@ -273,9 +278,9 @@ impl Journal {
             Progress::Gap => {
                 return Err(io::Error::other("the node's snapshots have overtaken it"));
             }
-            Progress::CaughtUp if self.is_next_sealed => return self.name_next(place),
+            Progress::CaughtUp if self.next_sealed_at.is_some() => return self.name_next(place),
             Progress::CaughtUp => {
-                self.is_next_sealed = true;
+                self.next_sealed_at = Some(writer.last_index);
                 writer.sync();
             }
             Progress::Behind if writer.has_much_unsynced() => writer.sync(),
@@ -306,7 +311,7 @@ impl Journal {
         let temporary = temporary_path(&files.journal(), files, data_dir);
         let _ = remove(&temporary);
         self.next = Some(Writer::create(&temporary, newest, data_dir)?);
-        (self.is_next_sealed, self.has_backlog) = (false, true);
+        (self.next_sealed_at, self.has_backlog) = (None, true);
         Ok(())
     }
 
@@ -316,7 +321,7 @@ impl Journal {
     ) -> io::Result<()> {
         let path = files.journal();
         if !increment::has_own_manifest(files, data_dir)? {
-            return Err(super::saving::may_be_restore(&files.manifest()));
+            return Err(dispute(&files.manifest(), data_dir));
         }
         synced::forget(data_dir)?;
         let temporary = temporary_path(&path, files, data_dir);
@@ -326,7 +331,7 @@ impl Journal {
             self.present = self.next.take();
             Ok(())
         })?;
-        (self.syncing, self.error) = (None, None);
+        (self.syncing, self.error) = (self.next_sealed_at, None);
         let directory = files.append_only_dir();
         self.present.as_mut().map_or(Ok(()), |writer| writer.syncs.add_directory(&directory))
     }

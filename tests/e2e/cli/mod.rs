@@ -35,3 +35,4 @@ mod takeover_check;
 mod undo;
 mod users;
 mod verify;
+mod volumes;

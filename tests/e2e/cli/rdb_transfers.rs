@@ -241,6 +241,11 @@ fn a_file_that_is_sent_into_the_place_of_a_save_is_no_restore_but_a_later_copy_i
         client.expect(&[("INCR n", ":7")]);
         fs::copy(dir.path.join("backup.rdb"), dir.path.join("dump.rdb")).unwrap();
         assert!(client.ask("SAVE").contains("may be a restore"));
-        dir.refuses(flags, "is new or has changed");
+        if flags.is_empty() {
+            dir.refuses(flags, "is new or has changed");
+        } else {
+            dir.serve(flags).expect(&[("GET n", "7"), ("SAVE", "+OK")]);
+            assert!(dir.path.join("dump.rdb.not-loaded").exists());
+        }
     }
 }

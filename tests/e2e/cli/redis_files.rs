@@ -9,19 +9,19 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 
-const BASE: &str = "appendonlydir/appendonly.aof.1.base.rdb";
+pub(super) const BASE: &str = "appendonlydir/appendonly.aof.1.base.rdb";
 const MANIFEST: &str = "appendonlydir/appendonly.aof.manifest";
-const INCREMENT: &str = "appendonlydir/appendonly.aof.1.incr.aof";
-const JOURNAL: &str = "appendonlydir/appendonly.aof.raftkv";
+pub(super) const INCREMENT: &str = "appendonlydir/appendonly.aof.1.incr.aof";
+pub(super) const JOURNAL: &str = "appendonlydir/appendonly.aof.raftkv";
 
-fn persistence(client: &mut Resp, field: &str) -> String {
+pub(super) fn persistence(client: &mut Resp, field: &str) -> String {
     let info = client.ask("INFO persistence");
     let rest = info.split_once(&format!("{field}:")).expect("INFO has the field").1;
     rest.chars().take_while(char::is_ascii_alphanumeric).collect()
 }
 
 /// What a backup job does before it copies.
-fn save_in_background(client: &mut Resp, command: &str) {
+pub(super) fn save_in_background(client: &mut Resp, command: &str) {
     assert!(client.ask(command).starts_with("+Background"));
     await_condition("the save to end", || {
         let fields = ["rdb_bgsave_in_progress", "aof_rewrite_in_progress"];
@@ -32,16 +32,16 @@ fn save_in_background(client: &mut Resp, command: &str) {
     }
 }
 
-fn shell(dir: &Path, script: &str) {
+pub(super) fn shell(dir: &Path, script: &str) {
     let (status, _, errors) = run(Command::new("sh").args(["-ec", script]).current_dir(dir));
     assert_eq!(status, Some(0), "{script}: {errors}");
 }
 
-fn has(dir: &RedisDir, file: &str, text: &str) -> bool {
+pub(super) fn has(dir: &RedisDir, file: &str, text: &str) -> bool {
     fs::read(dir.path.join(file)).is_ok_and(|it| String::from_utf8_lossy(&it).contains(text))
 }
 
-fn stop(dir: &mut RedisDir) {
+pub(super) fn stop(dir: &mut RedisDir) {
     assert!(dir.cluster.terminate(0).success(), "{}", dir.cluster.log(0));
 }
 
@@ -71,9 +71,6 @@ fn swap_back_up_restore_and_go_back(other: &Path) {
         stop(&mut dir);
 
         shell(&dir.path, &format!("cp -rT copy {files}"));
-        dir.refuses(&flags, "is new or has changed");
-        let log = dir.cluster.log(0);
-        shell(&dir.path, log.split_once("run: ").unwrap().1.split_once(". To").unwrap().0);
         let mut client = dir.serve(&flags);
         assert_eq!(contents(&mut client, false), at_backup);
         client.expect(&[("SET orders last", "+OK")]);
@@ -154,7 +151,7 @@ fn the_mode_and_the_owner_of_a_file_and_a_move_of_the_volume_make_no_restore() {
     }
     dir.serve(&[]).expect(&[("GET n", "4")]);
     shell(&dir.path, "cp -p dump.rdb copy; mv copy dump.rdb");
-    dir.refuses(&[], "dump.rdb is new or has changed");
+    dir.serve(&[]).expect(&[("GET n", "0")]);
 }
 
 /// Promise: A restore is never ignored, not even that of the latest save.
@@ -180,19 +177,18 @@ fn a_copy_of_the_latest_save_is_a_restore_however_the_node_has_ended() {
             dir.cluster.kill(0);
         }
         shell(&dir.path, copy_back);
-        dir.refuses(flags, "To keep the node's data, move Redis's files away");
-        shell(&dir.path, "mv raftkv raftkv.old");
         dir.serve(flags).expect(&[("GET a", "backup")]);
     }
 }
 
 #[test]
-fn a_copy_of_the_present_data_needs_no_choice() {
+fn a_copy_of_the_present_data_replaces_nothing() {
     let mut dir = RedisDir::with("unrelated", "");
     dir.serve(&[]).expect(&[("SET a 1", "+OK")]);
     stop(&mut dir);
     shell(&dir.path, "cp dump.rdb copy; mv copy dump.rdb");
     dir.serve(&[]).expect(&[("INCR a", ":2"), ("SAVE", "+OK")]);
+    assert!(!dir.path.join("raftkv.replaced-1").exists());
 }
 
 #[test]
@@ -220,11 +216,17 @@ fn a_restore_into_a_running_node_is_neither_overwritten_nor_ignored() {
     }
 }
 
+/// As a save of 0.9.0 does.
+fn link_dump_and_base(dir: &RedisDir) {
+    shell(&dir.path, &format!("ln -f {BASE} dump.rdb"));
+}
+
 #[test]
 fn a_copy_that_has_written_through_the_link_is_not_loaded() {
     let mut dir = RedisDir::with("unrelated", "");
     dir.serve(&APPEND_ONLY).expect(&[("SET n 9", "+OK"), ("SAVE", "+OK")]);
     dir.remove_own_data();
+    link_dump_and_base(&dir);
     let copy_backup = |dir: &RedisDir| {
         dir.write(BASE, rdb(&[("n", "0")]));
         dir.write("appendonlydir/appendonly.aof.1.incr.aof", aof(&["INCR n"]));
@@ -266,6 +268,7 @@ fn a_backup_with_files_of_two_saves_loads_the_right_one_or_none() {
             shell(&dir.path, "rm -r dump.rdb appendonlydir");
             dir.serve(&APPEND_ONLY).expect(&[("SET a damaged", "+OK"), ("SAVE", "+OK")]);
             dir.remove_own_data();
+            link_dump_and_base(&dir);
             shell(&dir.path, &format!("cd backup; cp -r {copied} .."));
             match loaded {
                 Some(value) => dir.serve(flags).expect(&[("GET a", value)]),
@@ -344,7 +347,7 @@ fn config_set_turns_the_append_only_files_on_and_off() {
     assert_eq!(persistence(&mut client, "aof_enabled"), "0");
     client.expect(&[("SET a first", "+OK"), ("CONFIG SET appendonly yes", "+OK")]);
     await_condition("the files", || persistence(&mut client, "aof_rewrite_in_progress") == "0");
-    assert!(has(&dir, BASE, "first") && inode(&dir, BASE) == inode(&dir, "dump.rdb"));
+    assert!(has(&dir, BASE, "first") && !dir.path.join("dump.rdb").exists());
     client.expect(&[("CONFIG GET appendonly", "[appendonly yes]"), ("SET a second", "+OK")]);
     client.expect(&[("CONFIG SET appendonly no", "+OK"), ("SAVE", "+OK")]);
     assert!(has(&dir, BASE, "first") && has(&dir, "dump.rdb", "second"));
@@ -535,10 +538,35 @@ fn a_copy_that_straddles_a_save_loads_the_journal_or_nothing() {
         assert_eq!(has(&dir, INCREMENT, "only-raftkv"), save != "SAVE");
         let mut copy = copy_of_append_only_files(&dir);
         copy.write(BASE, old_base);
-        copy.refuses(&APPEND_ONLY, "does not belong to the files beside it");
-        fs::remove_file(copy.path.join(BASE)).unwrap();
+        if save == "SAVE" {
+            copy.refuses(&APPEND_ONLY, "does not belong to the files beside it");
+            fs::remove_file(copy.path.join(BASE)).unwrap();
+        }
         copy.serve(&APPEND_ONLY).expect(&[("GET a", "appended")]);
     }
+}
+
+#[test]
+fn expiry_leaves_the_append_only_files_fit_for_redis() {
+    let mut dir = RedisDir::with("unrelated", "");
+    let mut client = dir.serve(&APPEND_ONLY);
+    client.expect(&[("SET a saved", "+OK"), ("SAVE", "+OK"), ("HSET h kept 1 brief 2", ":2")]);
+    // On a slow machine, the save may end too late.
+    for ms in (0..).map(|doublings| 300 << doublings) {
+        let expire = format!("HPEXPIRE h {ms} FIELDS 1 brief");
+        let set = format!("SET session ann PX {ms}");
+        client.pipeline(&["HSET h brief 2", &expire, "SELECT 1", &set, "SELECT 0", "SAVE"]);
+        if client.ask("HLEN h") == ":2" {
+            break;
+        }
+    }
+    await_condition("the expiry", || !client.ask("INFO keyspace").contains("db1:"));
+    client.expect(&[("HLEN h", ":1"), ("ACL SETUSER changes-no-key", "+OK")]);
+    // The step that appends an entry has checked the increment before.
+    await_condition("the journal", || has(&dir, JOURNAL, "changes-no-key"));
+    assert_eq!(fs::read(dir.path.join(INCREMENT)).unwrap(), b"");
+    client.expect(&[("HDEL h kept", ":1")]);
+    await_condition("the mark", || has(&dir, INCREMENT, "only-raftkv"));
 }
 
 #[test]
@@ -658,8 +686,8 @@ fn a_kill_during_a_save_leaves_no_file_that_looks_like_a_restore() {
         let (mut client, path) = (dir.serve(&APPEND_ONLY), dir.path.join(step));
         let version = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
         let (before, dump) = (version(&path), version(&dir.path.join("dump.rdb")));
-        client
-            .expect(&[("INCR n", &format!(":{count}")), ("BGSAVE", "+Background saving started")]);
+        client.expect(&[("INCR n", &format!(":{count}"))]);
+        client.send_line("SAVE");
         await_condition(step, || {
             version(&path) != before || version(&dir.path.join("dump.rdb")) != dump
         });
@@ -672,15 +700,12 @@ fn an_earlier_file_and_an_export_are_restores() {
     let mut dir = RedisDir::with("dump.rdb", rdb(&[("a", "0")]));
     dir.serve(&[]).expect(&[("INCR a", ":1"), ("SAVE", "+OK"), ("INCR a", ":2")]);
     shell(&dir.path, "cp dump.rdb.before-raftkv dump.rdb");
-    dir.refuses(&[], "dump.rdb is new or has changed");
     dir.refuses(&APPEND_ONLY, "start once with --appendonly no");
-    fs::remove_file(dir.path.join("dump.rdb")).unwrap();
-
     let mut client = dir.serve(&[]);
-    client.expect(&[("INCR a", ":3")]);
+    client.expect(&[("INCR a", ":1")]);
     dir.export();
-    client.expect(&[("INCR a", ":4")]);
-    dir.refuses(&[], "dump.rdb is new or has changed");
+    client.expect(&[("INCR a", ":2")]);
+    dir.serve(&[]).expect(&[("GET a", "1")]);
 }
 
 #[test]
@@ -688,7 +713,7 @@ fn a_member_saves_but_never_loads() {
     let mut cluster = Cluster::stopped(2, &[]);
     let dir = cluster.data_dir(0).with_extension("redis");
     fs::create_dir_all(&dir).unwrap();
-    fs::write(dir.join("redis.conf"), format!("dir {}\n", dir.display())).unwrap();
+    fs::write(dir.join("redis.conf"), format!("port 0\ndir {}\n", dir.display())).unwrap();
     let start = |cluster: &mut Cluster| {
         let mut node = cluster.command(0);
         node.arg(dir.join("redis.conf"));
@@ -712,7 +737,7 @@ fn a_member_that_reaches_no_majority_fails_its_saves_until_it_does() {
     let mut cluster = Cluster::stopped(3, &["--request-timeout", "2s"]);
     let dir = cluster.data_dir(0).with_extension("redis");
     fs::create_dir_all(&dir).unwrap();
-    fs::write(dir.join("redis.conf"), format!("dir {}\n", dir.display())).unwrap();
+    fs::write(dir.join("redis.conf"), format!("port 0\ndir {}\n", dir.display())).unwrap();
     let mut node = cluster.command(0);
     node.arg(dir.join("redis.conf"));
     cluster.start_command(0, node);
@@ -772,21 +797,4 @@ fn a_single_node_with_a_damaged_log_names_the_command_that_helps() {
     recover(&dir);
     dir.serve(&flags).expect(&[("GET a", "early"), ("DBSIZE", ":1"), ("SET a new", "+OK")]);
     dir.serve(&flags).expect(&[("GET a", "new")]);
-}
-
-#[test]
-fn a_volume_that_is_unpacked_over_newer_files_is_not_served() {
-    let mut dir = RedisDir::with("unrelated", "");
-    let mut client = dir.serve(&[]);
-    client.expect(&[("SET a backup", "+OK"), ("SAVE", "+OK")]);
-    stop(&mut dir);
-    shell(&dir.path, "tar -cSf backup.tar raftkv dump.rdb");
-    dir.serve(&[]).expect(&[("SET a between", "+OK"), ("SAVE", "+OK"), ("SET a last", "+OK")]);
-    stop(&mut dir);
-    shell(&dir.path, "tar -xf backup.tar");
-    // A service is restarted after it has failed.
-    dir.refuses(&[], "files are of different times");
-    dir.refuses(&[], "To use a backup, run: mv ");
-    shell(&dir.path, "mv raftkv raftkv.old");
-    dir.serve(&[]).expect(&[("GET a", "backup")]);
 }

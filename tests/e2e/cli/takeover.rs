@@ -228,22 +228,17 @@ fn a_stray_file_in_a_data_directory_only_gets_a_warning() {
 }
 
 #[test]
-fn after_redis_has_written_again_a_person_chooses() {
+fn what_redis_has_written_in_between_is_taken_over() {
     let mut dir = RedisDir::with("dump.rdb", rdb(&[("a", "1")]));
     dir.serve(&[]).expect(&[("INCR a", ":2")]);
     dir.serve(&APPEND_ONLY).expect(&[("GET a", "2")]);
     dir.serve(&[]).expect(&[("INCRBY a 2", ":4")]);
     dir.write("appendonly.aof", rdb(&[("a", "9")]));
-    dir.refuses(&APPEND_ONLY, "appendonly.aof is new or has changed");
-    fs::remove_file(dir.path.join("appendonly.aof")).unwrap();
-
-    dir.write("dump.rdb", rdb(&[("a", "9")]));
-    dir.refuses(&[], "dump.rdb is new or has changed");
-    fs::remove_file(dir.path.join("dump.rdb")).unwrap();
     dir.serve(&[]).expect(&[("GET a", "4")]);
-    dir.write("dump.rdb", rdb(&[("a", "9")]));
-    dir.remove_own_data();
-    dir.serve(&[]).expect(&[("GET a", "9")]);
+    dir.cluster.await_log(0, "appendonly.aof is not loaded");
+    dir.serve(&APPEND_ONLY).expect(&[("GET a", "9")]);
+    dir.write("dump.rdb", rdb(&[("a", "7")]));
+    dir.serve(&[]).expect(&[("GET a", "7")]);
 }
 
 #[test]

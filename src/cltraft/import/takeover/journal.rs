@@ -2,7 +2,7 @@
 
 use super::receipt::{cannot, hash_of};
 use crate::backup::history;
-use raftkv_kv::{HistoryLimits, Loader, Machine};
+use raftkv_kv::{HistoryLimits, Loader, Machine, Users};
 use raftkv_node::check_data_fit;
 use raftkv_takeover::{
     COMMENT_START, JournalReader, JournalRecord, RedisFiles, comment_on_base, is_marked,
@@ -45,7 +45,7 @@ pub(super) fn read_state(files: &RedisFiles, memory_limit_bytes: usize) -> Resul
             files.dbfilename
         )
     })?;
-    machine.forget_users();
+    machine.replace_users(Users::default());
     Ok(machine)
 }
 

@@ -61,7 +61,7 @@ pub(super) fn choose(files: &RedisFiles) -> Result<Option<PathBuf>, String> {
     match (wanted, other) {
         (None, Some(other)) => Err(format!(
             "with these settings, Redis would ignore {} and start empty. To take over those data, \
-             start once with --appendonly {}. To start empty, move Redis's files away",
+             start once with --appendonly {}. To do without them, move Redis's files away",
             other.display(),
             if files.appendonly { "no" } else { "yes" }
         )),
@@ -75,11 +75,11 @@ pub(super) fn has_own_form(files: &RedisFiles) -> bool {
     fs::read_to_string(files.manifest()).is_ok_and(|text| text.contains(".1.incr.aof"))
 }
 
-/// A save links `dump.rdb` and the base of the append-only files. `cp` writes through links, so after a
-/// restore both names have the file that was copied last, which may be of another time than the other.
-/// So the shared file is loaded only as what it says that it is. A base of Redis says so itself, and one
-/// of raftkv is named by its manifest, unless Redis has written that anew since. Any other file is a
-/// `dump.rdb`.
+/// Up to 0.9.0, a save has linked `dump.rdb` and the base of the append-only files. `cp` writes through
+/// links, so after a restore both names have the file that was copied last, which may be of another time
+/// than the other. So the shared file is loaded only as what it says that it is. A base of Redis says so
+/// itself, and one of raftkv is named by its manifest, unless Redis has written that anew since. Any
+/// other file is a `dump.rdb`.
 fn is_overwritten_through_link(files: &RedisFiles) -> bool {
     const HEAD_BYTES: u64 = 4096;
     /// Redis and Valkey begin each file with properties, and raftkv writes none.

@@ -92,14 +92,11 @@ def go_back_and_forth(project: Project) -> None:
         replies = project.shell(service, "redis-cli", "INCR new\nSAVE\n")
         check(f"{service}: Redis has the write of raftkv", replies, "2\nOK")
     project.compose("stop", *both)
-    project.write(".env", f"IMAGE={RAFTKV}\n")
-    for service in both:
-        errors = project.compose("run", "--rm", service, status=1)
-        check(f"{service}: outdated data are not served", "is new or has changed" in errors, True)
-        project.compose("run", "--rm", service, "mv", "raftkv", "raftkv.old")
     project.up(RAFTKV, *both)
     for service in both:
         check(f"{service}: raftkv has the write of Redis", project.shell(service, "redis-cli incr new"), "3")
+        kept = project.shell(service, "ls -d /data/raftkv.*")
+        check(f"{service}: its earlier data are kept", kept, "/data/raftkv.replaced-1")
 
 
 def deny_paths_of_root() -> None:

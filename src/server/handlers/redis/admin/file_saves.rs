@@ -1,8 +1,9 @@
 //! When a node in the place of a Redis writes that server's files, and how the last attempts have ended.
 //!
 //! One save runs at a time, and requests that come meanwhile share the next one. With `appendonly yes`,
-//! Redis would load only the append-only files, so every save renews those too. Their journal gets the
-//! writes in between.
+//! Redis would load only the append-only files, so `SAVE` and a stop renew those too. Their journal gets
+//! the writes in between. As in Redis, `BGSAVE` and the save points leave them alone, because a job may
+//! be copying them.
 
 use super::running_save::{DataVersion, RunningSave, SaveTarget, Space};
 use super::save_barrier::SaveBarrier;
@@ -13,8 +14,8 @@ use raftkv_net::ConnId;
 use raftkv_node::Node;
 use raftkv_raft::Index;
 use raftkv_takeover::{
-    FileHashes, FileKinds, Journal, JournalSource, KnownFiles, RedisFiles, SentFile, Syncs,
-    UnlistedFiles, is_marked,
+    DISPUTED_FILE, FileHashes, FileKinds, Journal, JournalSource, KnownFiles, NewestFiles,
+    RedisFiles, SentFile, Syncs, UnlistedFiles, is_marked,
 };
 use std::io;
 use std::path::{Path, PathBuf};
@@ -38,12 +39,14 @@ pub struct FileSaves {
     /// The entry that the next save has to include.
     wanted_index: Index,
     pub(crate) barrier: SaveBarrier,
-    /// See [`RunningSave::lifts_mark`].
+    /// The next request is for append-only files that Redis can load (`takeover/journal/increment.rs`).
     pub(super) next_lifts_mark: bool,
     running: Option<RunningSave>,
     journal: Journal,
     unlisted: UnlistedFiles,
     flushes: FlushWatch,
+    /// What the data directory was last said to have.
+    newest: Option<NewestFiles>,
     /// How many saves have begun.
     begun: u64,
     /// The number of the last save that has ended, well or not.
@@ -62,6 +65,8 @@ pub struct SavedKind {
     /// The store's count of changes at the last save. Before the first save, it is the count at which
     /// the node has caught up, because a start applies old entries again.
     changes: Option<u64>,
+    /// The store's [`DataVersion::expired_digest`] at the same moment.
+    expired_digest: u64,
     /// The last save, or the start.
     at: Instant,
     pub error: Option<String>,
@@ -72,7 +77,7 @@ impl SavedKind {
     fn at_start(path: &Path, known: &KnownFiles, now: Instant) -> Self {
         let digest = known.state_of(path).filter(|_| path.exists());
         let times = SaveTimes::default();
-        SavedKind { digest, changes: None, at: now, error: None, times }
+        SavedKind { digest, changes: None, expired_digest: 0, at: now, error: None, times }
     }
 
     /// As Redis counts them. What the store does not count, such as the writes before a crash or a new
@@ -87,6 +92,14 @@ impl SavedKind {
 
     fn note_caught_up(&mut self, node: &Node) {
         self.changes = Some(node.machine().store().changes());
+        self.expired_digest = node.machine().store().expired_digest();
+    }
+
+    fn lacks_writes(&self, node: &Node) -> bool {
+        let (changes, digest) = (self.changes.unwrap_or(0), self.digest.unwrap_or(0));
+        node.machine().store().changes() > changes
+            || DataVersion { changes, digest, expired_digest: self.expired_digest }
+                .lacks_writes(node)
     }
 
     fn is_current(&self, path: &Path, node: &Node) -> bool {
@@ -99,6 +112,7 @@ impl SavedKind {
         if let Ok(version) = saved {
             self.digest = Some(version.digest);
             self.changes = Some(version.changes);
+            self.expired_digest = version.expired_digest;
             self.at = now;
         }
     }
@@ -156,6 +170,7 @@ impl FileSaves {
             journal: Journal::new(now),
             unlisted: UnlistedFiles::default(),
             flushes: FlushWatch::default(),
+            newest: None,
             begun: 0,
             ended: 0,
             ended_at: now,
@@ -188,7 +203,6 @@ impl FileSaves {
             self.aof.error = None;
             self.journal.close(&self.target.place_of_journal());
         } else if !was_on {
-            self.next_lifts_mark = true;
             self.want(FileKinds { rdb: false, aof: true }, 0);
         }
     }
@@ -230,9 +244,9 @@ impl FileSaves {
 
     /// Returns the number of the save that will have this entry, for [`FileSaves::has_ended`].
     pub(super) fn want(&mut self, kinds: FileKinds, index: Index) -> u64 {
-        // Where the node renews both kinds by itself, they stay one file.
-        self.wanted.rdb |= kinds.rdb || (self.is_append_only() && !self.points.is_empty());
-        self.wanted.aof |= kinds.aof || self.is_append_only();
+        let needs_base = std::mem::take(&mut self.next_lifts_mark) || !self.journal.is_kept();
+        self.wanted.rdb |= kinds.rdb;
+        self.wanted.aof |= kinds.aof || (self.is_append_only() && needs_base);
         self.wanted_index = self.wanted_index.max(index);
         self.begun + 1
     }
@@ -247,7 +261,7 @@ impl FileSaves {
         if self.unlisted.add(sent, &self.target.files) {
             // A running save has the former list, so it begins anew.
             self.wanted = self.in_progress();
-            self.next_lifts_mark |= self.running.take().is_some_and(|it| it.lifts_mark);
+            self.running = None;
         }
     }
 
@@ -284,11 +298,22 @@ impl FileSaves {
     pub(crate) fn append(&mut self, source: &dyn JournalSource, node: &Node, now: Instant) {
         if self.is_append_only() && self.journal.is_due(source, now) && self.aof.changes.is_some() {
             let is_changed =
-                || match self.running.as_ref().and_then(RunningSave::digest_of_named_base) {
-                    Some(digest) => digest != DataVersion::of(node).digest,
-                    None => self.aof.changes(node) > 0,
+                || match self.running.as_ref().and_then(RunningSave::version_of_named_base) {
+                    Some(version) => version.lacks_writes(node),
+                    None => self.aof.lacks_writes(node),
                 };
             self.journal.go_on(&self.target.place_of_journal(), source, &is_changed, now);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn note_newest(&mut self, newest: NewestFiles, node: &Node) {
+        if self.newest.replace(newest) != Some(newest)
+            && !node.keeps_nothing()
+            && let Err(error) = newest.note(&self.target.data_dir)
+        {
+            let dir = self.target.data_dir.display();
+            warn!("cannot write to {dir}: {error}. Empty it before you unpack a backup there");
         }
     }
 
@@ -369,7 +394,6 @@ impl FileSaves {
     ) -> bool {
         self.running = None;
         self.wanted = FileKinds::default();
-        self.next_lifts_mark = true;
         self.finish_list(node, now);
         let ordered = if self.awaiting_stop.is_empty() { by_signal } else { self.saves_at_stop };
         let files = &self.target.files;
@@ -434,14 +458,12 @@ impl FileSaves {
     fn begin(&mut self, kinds: FileKinds, node: &mut Node, now: Instant) {
         self.begun += 1;
         self.saved_kinds(kinds).for_each(|kind| kind.times.begin(now));
-        let checked = if kinds.aof { self.journal.check(&self.target.files) } else { Ok(()) };
+        let place = self.target.place_of_journal();
+        let checked = if kinds.aof { self.journal.check(&place) } else { Ok(()) };
         match checked
             .and_then(|()| RunningSave::begin(kinds, self.wanted_index, &self.target, node))
         {
-            Ok(mut running) => {
-                running.lifts_mark = std::mem::take(&mut self.next_lifts_mark);
-                self.running = Some(running);
-            }
+            Ok(running) => self.running = Some(running),
             Err(error) => self.end(kinds, Err(error), node, now),
         }
     }
@@ -459,6 +481,9 @@ impl FileSaves {
         let saved = saved
             .map_err(|error| format!("saving Redis's files in {dir} is not done: {error}. {rest}"));
         self.saved_kinds(kinds).for_each(|kind| kind.end(&saved, now));
+        if self.failure().or(self.failure_to_append()).is_none() {
+            let _ = std::fs::remove_file(self.target.data_dir.join(DISPUTED_FILE));
+        }
         if kinds.rdb && saved.is_ok() {
             self.last_at_s = unix_time().as_secs();
             self.count += 1;

@@ -5,7 +5,7 @@ use raftkv_kv::RdbStream;
 use raftkv_node::Node;
 use raftkv_raft::Index;
 use raftkv_takeover::{
-    FileHashes, FileKinds, FileSave, JournalPlace, KnownFiles, RedisFiles, Syncs, is_marked,
+    FileHashes, FileKinds, FileSave, JournalPlace, KnownFiles, RedisFiles, Syncs,
 };
 use std::io;
 use std::path::PathBuf;
@@ -36,12 +36,24 @@ pub(super) struct DataVersion {
     /// See [`raftkv_kv::Store::changes`].
     pub changes: u64,
     pub digest: u64,
+    /// See [`raftkv_kv::Store::expired_digest`].
+    pub expired_digest: u64,
 }
 
 impl DataVersion {
     pub fn of(node: &Node) -> Self {
         let machine = node.machine();
-        DataVersion { changes: machine.store().changes(), digest: RdbStream::digest_of(machine) }
+        DataVersion {
+            changes: machine.store().changes(),
+            digest: RdbStream::digest_of(machine),
+            expired_digest: machine.store().expired_digest(),
+        }
+    }
+
+    /// Whether the data have changed since this version, other than by expiry.
+    pub fn lacks_writes(self, node: &Node) -> bool {
+        let with_expired = |it: DataVersion| it.digest.wrapping_add(it.expired_digest);
+        with_expired(self) != with_expired(DataVersion::of(node))
     }
 }
 
@@ -78,8 +90,6 @@ pub(super) struct RunningSave {
     pub kinds: FileKinds,
     pub version: DataVersion,
     pub space: Space,
-    /// Otherwise a marked increment stays so (`takeover/journal/increment.rs`).
-    pub lifts_mark: bool,
     stage: SaveStage,
     /// The entry that the node's log has to have synced.
     wanted_index: Index,
@@ -111,7 +121,6 @@ impl RunningSave {
             kinds,
             version: DataVersion::of(node),
             space: Space::Enough,
-            lifts_mark: true,
             stage: SaveStage::FirstCheck,
             wanted_index,
             renamed: Ok(()),
@@ -128,10 +137,10 @@ impl RunningSave {
         self.space == Space::Awaited || self.stage == SaveStage::AwaitingLog
     }
 
-    /// The digest of the data in the new append-only files, once those have their names.
-    pub fn digest_of_named_base(&self) -> Option<u64> {
+    /// The data in the new append-only files, once those have their names.
+    pub fn version_of_named_base(&self) -> Option<DataVersion> {
         let is_named = matches!(self.stage, SaveStage::Forgetting | SaveStage::Done);
-        (is_named && self.kinds.aof && self.renamed.is_ok()).then_some(self.version.digest)
+        (is_named && self.kinds.aof && self.renamed.is_ok()).then_some(self.version)
     }
 
     /// Takes one step, after the syncs of the last one. Returns whether the files are durable under
@@ -143,7 +152,8 @@ impl RunningSave {
         }
         let SaveTarget { files, data_dir, hashes, syncs, .. } = target;
         match self.stage {
-            SaveStage::FirstCheck | SaveStage::LastCheck if !self.save.check(files, hashes)? => {}
+            SaveStage::FirstCheck | SaveStage::LastCheck
+                if !self.save.check(files, data_dir, hashes)? => {}
             SaveStage::FirstCheck => self.stage = SaveStage::Writing,
             SaveStage::Writing => self.add_to_piece(target, node)?,
             SaveStage::Listing => {
@@ -186,9 +196,7 @@ impl RunningSave {
         self.save.write(&self.piece, syncs)?;
         self.piece.clear();
         if self.is_last_piece {
-            let keeps_mark = !self.lifts_mark && is_marked(files) && files.journal().exists();
-            let is_outdated = files.appendonly
-                && (keeps_mark || DataVersion::of(node).digest != self.version.digest);
+            let is_outdated = files.appendonly && self.version.lacks_writes(node);
             self.save.seal((self.version.digest, is_outdated), files, data_dir, hashes, syncs)?;
             self.stage = SaveStage::Listing;
         }
