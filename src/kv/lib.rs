@@ -138,8 +138,8 @@ pub use redis::Db;
 pub use redis::rdb::rewrite_rdb;
 #[cfg(feature = "server")]
 pub use redis::rdb::{
-    DetachedStore, PRODUCERS, RdbFormat, RdbItem, RdbReader, RdbRole, RdbStream, RdbWriter,
-    SearchItem,
+    CompressedBitmap, DetachedStore, EXPIRING_MEMBERS, NewValue, PRODUCERS, RdbFormat, RdbItem,
+    RdbReader, RdbRole, RdbStream, RdbWriter, SearchItem,
 };
 pub use request::cause::Cause;
 pub use request::read::{Budget, RANGE_WORK_MAX, versions_not_counted};

@@ -232,7 +232,10 @@ impl Blocks<'_> {
             Some(_) => {
                 return Err(self.damaged("a version of the format that this program does not know"));
             }
-            None if self.inbox.starts_with(b"REDIS0") || self.inbox.starts_with(b"VALKEY0") => {
+            None if ["REDIS0", "VALKEY0", "VCS"]
+                .iter()
+                .any(|it| self.inbox.starts_with(it.as_bytes())) =>
+            {
                 return Err(BadFile::Other("an RDB file, which cltraft import --from-rdb reads"));
             }
             None if self.inbox.starts_with(b"\x1f\x8b") => {

@@ -18,6 +18,7 @@ mod growth;
 mod indexes;
 mod locks;
 mod moving;
+mod newest_peers;
 mod no_persistence;
 mod port;
 mod rdb_transfers;

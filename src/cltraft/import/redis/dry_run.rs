@@ -11,8 +11,8 @@ use raftkv_protocol::acl::names_in;
 use raftkv_util::json::Object;
 use std::collections::BTreeSet;
 
-/// Replicas, Sentinels and operators send these commands. No application depends on them.
-const OF_OPERATIONS: [&str; 10] = [
+/// Replicas, Sentinels, operators and the import send these commands. No application depends on them.
+const OF_OPERATIONS: [&str; 11] = [
     "psync",
     "sync",
     "replconf",
@@ -23,6 +23,7 @@ const OF_OPERATIONS: [&str; 10] = [
     "memory",
     "cluster",
     "restore-asking",
+    "spexpiretime",
 ];
 
 /// The commands that Redis has counted and raftkv lacks, with their calls. Redis 6.2 does not count

@@ -6,7 +6,7 @@ use raftkv_protocol::redis::find;
 use std::collections::BTreeMap;
 
 /// Commands that change no key, and that raftkv's table of commands may lack.
-const HARMLESS: [&str; 24] = [
+const HARMLESS: [&str; 25] = [
     "acl",
     "bgrewriteaof",
     "bgsave",
@@ -29,6 +29,7 @@ const HARMLESS: [&str; 24] = [
     "save",
     "script",
     "slowlog",
+    "spexpiretime",
     "sync",
     "waitaof",
 ];
@@ -165,6 +166,15 @@ impl Info {
     pub fn has_expiring_keys(&self) -> bool {
         let has_none = |db| self.get(&format!("db{db}")).split(',').any(|it| it == "expires=0");
         !self.databases().all(|(db, _)| has_none(db))
+    }
+
+    /// Whether a hash or a set has an element with an expiry time of its own.
+    pub fn has_expiring_elements(&self) -> bool {
+        let has_some = |db| {
+            let mut counts = self.get(&format!("db{db}")).split(',');
+            counts.any(|it| first_number(it, "subexpiry") > Some(0))
+        };
+        self.databases().any(|(db, _)| has_some(db))
     }
 
     /// Each database that has keys, with their number.

@@ -3,10 +3,11 @@
 
 use super::budget::{Budget, Pace};
 use super::connection::{RedisConnection, Reply, UNEXPECTED};
+use super::new_writes::expand_bitmap;
 use crate::backup::capacity::{check_element, check_name, check_value};
 use raftkv_json as json;
-use raftkv_kv::Limits;
 use raftkv_kv::collections::{Collection, Consumer, EntryId, Group, Layout, Pending, Top, Type};
+use raftkv_kv::{EXPIRING_MEMBERS, Limits, NewValue};
 use raftkv_util::resp::{put_array, put_bulk};
 use std::collections::VecDeque;
 
@@ -17,6 +18,8 @@ pub(super) enum Contents {
     Unknown,
     String(Vec<u8>),
     Collection(Collection),
+    /// A compressed one, which is not fetched yet.
+    Bitmap,
     /// It has expired or was changed while it was read.
     Gone,
     /// Why it cannot be copied.
@@ -32,7 +35,7 @@ enum Question {
     String(usize),
     /// The next part of a string of this length.
     StringPart(usize),
-    /// The size of a collection, for its [`Pace`].
+    /// The size of a collection or of a compressed bitmap, for its [`Pace`].
     Memory,
     Cardinality(&'static str),
     /// From this rank on.
@@ -42,6 +45,9 @@ enum Question {
     Hash(u64),
     Set(u64),
     FieldExpiry(Vec<Vec<u8>>),
+    MemberExpiry(Vec<Vec<u8>>),
+    /// Commands for strings do not read a compressed one, so it is dumped.
+    Bitmap,
     Document,
     Top,
     Entries(EntryId),
@@ -57,6 +63,7 @@ pub(super) struct Round {
     pub limits: Limits,
     pub budget: Budget,
     pub has_field_expiry: bool,
+    pub has_member_expiry: bool,
     /// Redis reports the times of consumers as ages.
     pub now_ms: u64,
 }
@@ -103,6 +110,7 @@ impl KeyReader {
             Question::SortedSet(first) => send("ZRANGE", None, &(ranks(first) + " WITHSCORES")),
             Question::Hash(at) => send("HSCAN", None, &format!("{at} COUNT {count}")),
             Question::Set(at) => send("SSCAN", None, &format!("{at} COUNT {count}")),
+            Question::Bitmap => send("DUMP", None, ""),
             Question::Document => send("JSON.GET", None, ""),
             Question::Top => send("XINFO STREAM", None, ""),
             Question::Entries(id) => send("XRANGE", None, &format!("{id} + COUNT {count}")),
@@ -111,10 +119,14 @@ impl KeyReader {
             Question::Pending(group, id) => {
                 send("XPENDING", Some(group), &format!("{id} + {count}"));
             }
-            Question::FieldExpiry(fields) => {
-                let count = fields.len().to_string();
-                let mut words = vec![&b"HPEXPIRETIME"[..], key, b"FIELDS", count.as_bytes()];
-                words.extend(fields.iter().map(Vec::as_slice));
+            Question::FieldExpiry(names) | Question::MemberExpiry(names) => {
+                let (command, word) = match question {
+                    Question::FieldExpiry(_) => ("HPEXPIRETIME", "FIELDS"),
+                    _ => ("SPEXPIRETIME", "MEMBERS"),
+                };
+                let count = names.len().to_string();
+                let mut words = vec![command.as_bytes(), key, word.as_bytes(), count.as_bytes()];
+                words.extend(names.iter().map(Vec::as_slice));
                 redis.send(&words);
             }
         }
@@ -169,7 +181,10 @@ impl KeyReader {
             | Question::Memory
             | Question::Cardinality(_) => 0,
             Question::String(bytes) | Question::StringPart(bytes) => *bytes,
-            Question::FieldExpiry(fields) => fields.len() * SHORT_REPLY_BYTES,
+            Question::FieldExpiry(names) | Question::MemberExpiry(names) => {
+                names.len() * SHORT_REPLY_BYTES
+            }
+            Question::Bitmap => self.pace.reply_bytes(Type::String, &round.budget),
             _ => match &self.contents {
                 Contents::Collection(it) => self.pace.reply_bytes(it.key_type(), &round.budget),
                 _ => 0,
@@ -198,12 +213,15 @@ impl KeyReader {
         const CHANGED: [&str; 4] =
             ["WRONGTYPE", "NOGROUP", "ERR no such key", "Existing key has wrong"];
         match (&question, &mut self.contents, &reply) {
-            (Question::Length, Contents::Collection(_), _) => {}
+            (Question::Length, Contents::Collection(_) | Contents::Bitmap, _) => {}
             // The import can do without these two.
             (Question::Cardinality(_), ..) => self.pace.elements = reply.number().ok(),
-            (Question::Memory, Contents::Collection(collection), _) => {
+            (Question::Memory, contents, _) => {
                 self.pace.memory_bytes = reply.number().ok();
-                let key_type = collection.key_type();
+                let key_type = match contents {
+                    Contents::Collection(collection) => collection.key_type(),
+                    _ => Type::String,
+                };
                 match self.pace.check(key_type, &round.budget, &round.limits) {
                     Ok(()) => self.questions.extend(first_questions(key_type)),
                     Err(why) => self.contents = Contents::Refused(why),
@@ -237,6 +255,12 @@ impl KeyReader {
                 self.contents = check_value(value.len(), &round.limits)
                     .map_or_else(Contents::Refused, |()| Contents::String(value.to_vec()));
             }
+            (Question::Bitmap, ..) => self.contents = bitmap_of(reply.bytes()?, &round.limits),
+            (Question::MemberExpiry(_), ..) => {
+                if reply.items()?.iter().any(|at_ms| at_ms.bytes() != Ok(b"-1")) {
+                    self.contents = Contents::Refused(EXPIRING_MEMBERS.to_owned());
+                }
+            }
             (Question::Document, ..) => self.contents = document_of(reply.bytes()?, &round.limits),
             (_, Contents::Collection(collection), _) => {
                 let longest = if matches!(question, Question::Top) { 0 } else { longest(&reply) };
@@ -267,6 +291,11 @@ impl KeyReader {
                 self.pace.elements = Some(1);
                 return self.questions.push_back(Question::Memory);
             }
+            b"bitmap" => {
+                self.contents = Contents::Bitmap;
+                self.pace.elements = Some(1);
+                return self.questions.push_back(Question::Memory);
+            }
             b"none" => return self.contents = Contents::Gone,
             other => {
                 let why = format!("raftkv has no type {}", other.escape_ascii());
@@ -288,16 +317,25 @@ impl KeyReader {
     }
 }
 
-/// What to ask about a collection once its size is known.
+/// What to ask about a collection or a compressed bitmap once its size is known.
 fn first_questions(key_type: Type) -> Vec<Question> {
     match key_type {
-        Type::String => Vec::new(),
+        Type::String => vec![Question::Bitmap],
         Type::List => vec![Question::List(0)],
         Type::Hash => vec![Question::Hash(0)],
         Type::Set => vec![Question::Set(0)],
         Type::SortedSet => vec![Question::SortedSet(0)],
         Type::Stream => vec![Question::Entries(EntryId::MIN), Question::Groups, Question::Top],
         Type::Json => vec![Question::Document],
+    }
+}
+
+fn bitmap_of(payload: &[u8], limits: &Limits) -> Contents {
+    match NewValue::of_payload(payload) {
+        Some(NewValue::Bitmap(bitmap)) => {
+            expand_bitmap(&bitmap, limits).map_or_else(Contents::Refused, Contents::String)
+        }
+        _ => Contents::Refused("its bitmap has an unknown format".to_owned()),
     }
 }
 
@@ -359,11 +397,7 @@ impl Piece<'_> {
                 self.pace.note_piece(reply.pairs()?.len(), total_bytes(reply));
                 self.go_on(reply.pairs()?.len(), Some(Question::SortedSet(first + self.count)));
             }
-            Question::Set(_) => {
-                for member in self.page(reply, Question::Set)?.items()? {
-                    self.collection.set_field(member.bytes()?, b"");
-                }
-            }
+            Question::Set(_) => self.add_members(reply)?,
             Question::Hash(_) => self.add_fields(reply)?,
             Question::FieldExpiry(fields) => {
                 for (field, at_ms) in fields.iter().zip(reply.items()?) {
@@ -406,6 +440,18 @@ impl Piece<'_> {
         let words = if self.collection.key_type() == Type::Hash { 2 } else { 1 };
         self.pace.note_piece(elements.items()?.len() / words, total_bytes(elements));
         Ok(elements)
+    }
+
+    fn add_members(&mut self, reply: &Reply) -> Result<(), String> {
+        let mut members = Vec::new();
+        for member in self.page(reply, Question::Set)?.items()? {
+            self.collection.set_field(member.bytes()?, b"");
+            members.push(member.bytes()?.to_vec());
+        }
+        if self.round.has_member_expiry && !members.is_empty() {
+            self.next.push_front(Question::MemberExpiry(members));
+        }
+        Ok(())
     }
 
     fn add_fields(&mut self, reply: &Reply) -> Result<(), String> {

@@ -11,6 +11,7 @@ mod info;
 mod key;
 mod libraries;
 mod merge;
+mod new_writes;
 mod scan;
 mod session;
 pub(super) mod settings;
@@ -45,11 +46,7 @@ fn deliver(
     let Counts { footprint, copied, merge, libraries, indexes, .. } = counts;
     if plan.replaces || plan.merge == Some(OnConflict::Overwrite) {
         check_complete(refused, plan)?;
-        if gaps > 0 && !plan.is_partial {
-            let why =
-                "the copy would lack the writes that are named above, which --partial accepts";
-            return Err(nothing_done(why.to_owned()));
-        }
+        check_gaps(gaps, plan).map_err(nothing_done)?;
     }
     if let Some(policy) = plan.merge {
         if merge.conflicts > 0 && policy == OnConflict::Refuse {
@@ -90,6 +87,13 @@ fn copy_libraries(
     let in_doubt =
         |why| CliError::Unknown(format!("{why}\nThe keys are imported, but perhaps no functions"));
     Ok(refused.map_err(in_doubt)? > 0)
+}
+
+fn check_gaps(gaps: u64, plan: &ImportPlan) -> Result<(), String> {
+    if gaps > 0 && !plan.is_partial {
+        return Err("the copy would lack what is named above, which --partial accepts".to_owned());
+    }
+    Ok(())
 }
 
 fn check_complete(refused: u64, plan: &ImportPlan) -> Result<(), CliError> {

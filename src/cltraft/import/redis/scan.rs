@@ -117,7 +117,11 @@ fn cluster_unchanged(why: String) -> CliError {
 /// Also fails if Redis refuses to be read, which an empty one would not show later.
 fn has_field_expiry(redis: &mut RedisConnection) -> Result<bool, String> {
     redis.ask(&[b"SCAN", b"0", b"COUNT", b"1"])?.items()?;
-    let reply = redis.ask(&[b"HPEXPIRETIME"])?;
+    has_command(redis, b"HPEXPIRETIME")
+}
+
+fn has_command(redis: &mut RedisConnection, name: &[u8]) -> Result<bool, String> {
+    let reply = redis.ask(&[name])?;
     Ok(!matches!(reply, Reply::Error(error) if error.starts_with("ERR unknown command")))
 }
 
@@ -125,7 +129,9 @@ fn prepare(Shard { redis, info, .. }: &mut Shard) -> Result<Round, CliError> {
     info.check_shard((7, 0)).map_err(nothing_done)?;
     let budget = Budget::of(redis, info).map_err(cluster_unchanged)?;
     let has_field_expiry = has_field_expiry(redis).map_err(nothing_done)?;
-    Ok(Round { limits: Limits::default(), budget, has_field_expiry, now_ms: 0 })
+    let has_member_expiry = info.has_expiring_elements()
+        && has_command(redis, b"SPEXPIRETIME").map_err(nothing_done)?;
+    Ok(Round { limits: Limits::default(), budget, has_field_expiry, has_member_expiry, now_ms: 0 })
 }
 
 fn read_all(
@@ -182,6 +188,9 @@ impl Copying<'_, '_> {
     fn copy_shard(&mut self) -> Result<(), String> {
         for (db, keys) in self.shard.info.databases().collect::<Vec<_>>() {
             self.copy_database(db, keys)?;
+        }
+        if self.shard.info.number("blessed_keys") > 0 {
+            self.reading.note_blessings();
         }
         self.copy_libraries()?;
         self.name_indexes()?;
@@ -294,7 +303,7 @@ impl Copying<'_, '_> {
             }
             Contents::Gone => self.reading.counts.expired += 1,
             Contents::Refused(why) => self.refuse(&key_in_words(db, &key), &why, 1),
-            Contents::Unknown => return Err(UNEXPECTED.to_owned()),
+            Contents::Unknown | Contents::Bitmap => return Err(UNEXPECTED.to_owned()),
         }
         Ok(())
     }

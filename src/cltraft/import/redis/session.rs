@@ -5,7 +5,8 @@
 //! Changes of functions cannot be in a transaction, so they are sent in a form that may be repeated.
 
 use super::connection::{RedisConnection, Reply};
-use super::follow::writes::Batch;
+use super::follow::writes::{Batch, in_words};
+use super::words::{NO_EFFECT, is_json_store};
 use crate::command_line::import::Endpoint;
 use crate::complain;
 use crate::import::socket::in_words;
@@ -276,13 +277,20 @@ fn attempt(
         }
         reply => accepted(reply, || "a transaction of Redis's writes".to_owned())?,
     };
-    let failed = |(at, reply): (usize, &Reply)| match reply {
-        Reply::Error(error) => {
-            Some(format!("{} fails in the cluster: {error}", batch.command_in_words(at)))
-        }
-        _ => None,
+    Ok(BatchOutcome::Executed(failures(batch, replies.items()?)))
+}
+
+/// A message for each command that has not had the effect that it had in Redis.
+fn failures(batch: &Batch, replies: &[Reply]) -> Vec<String> {
+    let failure = |((words, _), reply): ((Vec<&[u8]>, _), &Reply)| {
+        let why = match reply {
+            Reply::Error(error) => error.as_str(),
+            Reply::Null if is_json_store(words[0]) => NO_EFFECT,
+            _ => return None,
+        };
+        Some(format!("{} fails in the cluster: {why}", in_words(&words)))
     };
-    Ok(BatchOutcome::Executed(replies.items()?.iter().enumerate().filter_map(failed).collect()))
+    batch.each_command().zip(replies).filter_map(failure).collect()
 }
 
 /// Bears so many silences of a leader that still leads. Other errors show when the reply is read.

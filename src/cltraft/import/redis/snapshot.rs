@@ -5,6 +5,7 @@ use super::super::Target;
 use super::super::spool::Spool;
 use super::indexes::SourceIndexes;
 use super::merge::MergePlan;
+use super::new_writes::expand_bitmap;
 use crate::backup::capacity::{Footprint, KeyFootprint, key_in_words};
 use crate::backup::records::RecordSink;
 use crate::command_line::units::format_bytes;
@@ -18,6 +19,11 @@ use std::io::{ErrorKind, Read};
 const READ_BYTES: usize = 256 * 1024;
 /// So many of the keys that cannot be copied are named. A module may have millions.
 const NAMED_REFUSALS_MAX: u64 = 100;
+
+const BLESSINGS: &str = "cannot copy the protection from eviction that BLESS has given to keys. \
+    BLESS SCAN lists those keys, and BLESS CLEAR removes it";
+const INNER_WRITES: &str = "the file has writes between its keys, because a replica of Valkey has \
+    received it from a master that does not fork. Run SAVE in Valkey, and take the new file";
 
 /// Where the bytes of a file come from.
 pub(super) struct RdbSource<'a> {
@@ -37,7 +43,7 @@ pub(super) struct Counts {
     pub copied: u64,
     pub refused: u64,
     pub expired: u64,
-    /// Writes of an append-only file that are left out, and other reasons why the keys may be outdated.
+    /// Writes of an append-only file that are left out, and other losses that only `--partial` accepts.
     pub gaps: u64,
     pub merge: MergePlan,
     /// The code of each library of functions.
@@ -53,6 +59,7 @@ pub(super) struct Reading<'a> {
     pub counts: Counts,
     named_refusals: u64,
     unnamed_keys: u64,
+    has_blessings: bool,
     /// What [`Reading::leave_out`] has named.
     left_out: BTreeSet<String>,
 }
@@ -83,6 +90,7 @@ pub(super) fn collect(
         counts: Counts::default(),
         named_refusals: 0,
         unnamed_keys: 0,
+        has_blessings: false,
         left_out: BTreeSet::new(),
     };
     let read = fill(&mut reading);
@@ -115,11 +123,20 @@ impl Reading<'_> {
             self.show_progress(done, length);
             reader.feed(&piece[..read]);
             while let Some(item) = reader.next_item().map_err(|why| format!("{name} {why}"))? {
+                let item = self.with_plain_bitmap(item);
                 visit(self, item)?;
             }
             if read == 0 || reader.is_at_commands() {
                 return Ok(());
             }
+        }
+    }
+
+    fn with_plain_bitmap(&self, item: RdbItem) -> RdbItem {
+        let RdbItem::Bitmap { db, key, bitmap, expires_at } = item else { return item };
+        match expand_bitmap(&bitmap, &self.target.capacity.limits) {
+            Ok(it) => RdbItem::Key(SavedKey::new(db, key, Data::String(it[..].into()), expires_at)),
+            Err(why) => RdbItem::RefusedKey { db, key, why },
         }
     }
 
@@ -133,10 +150,13 @@ impl Reading<'_> {
     pub fn take(&mut self, item: RdbItem) -> Result<(), String> {
         match item {
             RdbItem::Key(key) => self.keep(key)?,
-            RdbItem::ModuleKey { db, key, why } => {
+            RdbItem::RefusedKey { db, key, why } => {
                 let key = key_in_words(db, &key);
                 self.refuse(&format!("cannot copy {key}: {why}"), 1);
             }
+            RdbItem::Bitmap { .. } => unreachable!("`read_rdb` expands it"),
+            RdbItem::Blessing => self.note_blessings(),
+            RdbItem::Write { .. } => return Err(INNER_WRITES.to_owned()),
             RdbItem::Library(code) => self.counts.libraries.push(code),
             RdbItem::Search(item) => _ = self.counts.indexes.take(item),
             RdbItem::LeftOut(what) => self.leave_out(what),
@@ -189,6 +209,12 @@ impl Reading<'_> {
             self.progress.end();
             complain(&format!("warning: not copied: {what}"));
             self.left_out.insert(what);
+        }
+    }
+
+    pub fn note_blessings(&mut self) {
+        if !std::mem::replace(&mut self.has_blessings, true) {
+            self.note_gap(BLESSINGS);
         }
     }
 

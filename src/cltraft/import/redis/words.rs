@@ -3,6 +3,12 @@
 use raftkv_json::{Path, PathRules, Unpaced, finish};
 use std::collections::{HashMap, HashSet};
 
+pub(super) type OwnedWords = Vec<Vec<u8>>;
+
+pub(super) fn borrowed(words: &[Vec<u8>]) -> Vec<&[u8]> {
+    words.iter().map(Vec::as_slice).collect()
+}
+
 pub(super) fn is(word: &[u8], names: &[&str]) -> bool {
     names.iter().any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
 }
@@ -30,6 +36,15 @@ pub(super) fn without_decided_options<'a>(words: &[&'a [u8]]) -> Vec<&'a [u8]> {
     }
     words
 }
+
+/// Redis logs these writes only if they have changed something. If one replies null here, its path has
+/// no parent, which Redis 8.12 can be set to create.
+pub(super) fn is_json_store(name: &[u8]) -> bool {
+    is(name, &["json.set", "json.merge", "json.mset"])
+}
+
+pub(super) const NO_EFFECT: &str =
+    "it changes nothing here, but Redis may have created the members of its path";
 
 /// Whether `JSON.DEL` in this version of Redis deletes a key with the last value of its root. Redis
 /// Stack 7 and Valkey, which calls itself Redis 7.2, leave the empty root.

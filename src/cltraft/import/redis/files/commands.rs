@@ -1,12 +1,11 @@
 //! Reads the commands of an append-only file, a transaction at a time. Each command is an array in RESP.
 //! A line that begins with `#` is an annotation, such as a time stamp.
 
+use super::super::words::OwnedWords;
 use std::io::{self, BufRead, Read};
 
 /// A marker, the digits of a length, and the end of the line.
 const HEAD_LINE_BYTES: u64 = 24;
-
-pub(super) type OwnedWords = Vec<Vec<u8>>;
 
 #[derive(Debug)]
 pub(super) enum AofError {

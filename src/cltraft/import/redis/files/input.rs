@@ -1,5 +1,6 @@
-//! One open file of Redis. Its first bytes tell its format, and whether gzip has packed it.
+//! One open file of Redis. Its first bytes tell its format, and whether gzip or Valkey has packed it.
 
+use super::compressed::{Decompressed, VALKEY_MAGIC};
 use crate::backup::name_of;
 use crate::command_line::backups::FileName;
 use flate2::read::MultiGzDecoder;
@@ -39,7 +40,7 @@ pub(super) struct InputFile {
 impl InputFile {
     pub fn open(file: &FileName) -> Result<Self, String> {
         let name = name_of(file);
-        let input = match file {
+        let mut input = match file {
             FileName::Standard => InputFile::new(name, Box::new(io::stdin().lock()), None)?,
             FileName::Path(path) => {
                 let file =
@@ -48,10 +49,19 @@ impl InputFile {
                 InputFile::new(name, Box::new(file), length)?
             }
         };
-        if !input.head.starts_with(GZIP_MAGIC) {
-            return Ok(input);
+        if input.head.starts_with(GZIP_MAGIC) {
+            input = InputFile::new(input.name, Box::new(MultiGzDecoder::new(input.bytes)), None)?;
         }
-        InputFile::new(input.name, Box::new(MultiGzDecoder::new(input.bytes)), None)
+        if input.head.starts_with(VALKEY_MAGIC) {
+            let InputFile { name, bytes, .. } = input;
+            let bytes =
+                Decompressed::new(bytes).map_err(|it| format!("cannot read {name}: {it}"))?;
+            input = InputFile::new(name, Box::new(bytes), None)?;
+            if input.head.is_empty() {
+                return Err(format!("{} is damaged: it ends too early", input.name));
+            }
+        }
+        Ok(input)
     }
 
     fn new(name: String, mut bytes: Box<dyn Read>, length: Option<u64>) -> Result<Self, String> {

@@ -5,6 +5,7 @@
 //! which `replay.rs` executes in memory.
 
 mod commands;
+mod compressed;
 mod input;
 mod manifest;
 mod replay;
@@ -16,14 +17,14 @@ pub(in crate::import) use state::read_state;
 use super::super::Target;
 use super::super::spool::Spool;
 use super::snapshot::{self, Counts, RdbSource, Reading};
-use super::words::{deletes_empty_roots, may_have_older_filters};
+use super::words::{borrowed, deletes_empty_roots, may_have_older_filters};
 use super::{NOT_COPIED, deliver, dry_run};
 use crate::backup::name_of;
 use crate::command_line::backups::FileName;
 use crate::command_line::import::ImportPlan;
 use crate::commands::{CliError, To, nothing_done};
 use crate::{Exit, complain};
-use commands::{AofCommands, AofError, OwnedWords};
+use commands::{AofCommands, AofError};
 use input::{FileFormat, InputFile};
 use manifest::{Located, has_ending, is_named_as_part, locate};
 use raftkv_client::{Client, ClientConfig};
@@ -225,6 +226,10 @@ impl<'a, 'b> Replaying<'a, 'b> {
                     RdbItem::Key(key) if key.db < DATABASES => self.replay.store.insert(key),
                     RdbItem::Library(code) => self.replay.add_library(code),
                     RdbItem::Search(item) => _ = self.replay.indexes.take(item),
+                    RdbItem::Write { db, words } => {
+                        self.replay.db = db;
+                        execute(reading, self.replay, &words);
+                    }
                     refused => reading.take(refused)?,
                 }
                 check_memory(self.replay, self.memory_limit_bytes)
@@ -241,7 +246,8 @@ impl<'a, 'b> Replaying<'a, 'b> {
             self.reading.show_progress(at, length);
             let why = match commands.next_transaction() {
                 Ok(Some(transaction)) => {
-                    transaction.iter().for_each(|words| self.execute(words));
+                    self.commands += transaction.len() as u64;
+                    transaction.iter().for_each(|words| execute(self.reading, self.replay, words));
                     check_memory(self.replay, self.memory_limit_bytes)?;
                     continue;
                 }
@@ -268,17 +274,15 @@ impl<'a, 'b> Replaying<'a, 'b> {
             return Err(format!("{name} is damaged at byte {at}: {why}"));
         }
     }
+}
 
-    fn execute(&mut self, words: &OwnedWords) {
-        self.commands += 1;
-        let words: Vec<_> = words.iter().map(Vec::as_slice).collect();
-        if let Err(why) = self.replay.execute(&words) {
-            let command = words[..words.len().min(2)].join(&b' ').escape_ascii().to_string();
-            let (db, why) = (self.replay.db, clean(&why));
-            self.reading.note_gap(&format!("cannot replay {command:.200} in database {db}: {why}"));
-        }
-        for what in self.replay.left_out.drain(..) {
-            self.reading.leave_out(what);
-        }
+fn execute(reading: &mut Reading<'_>, replay: &mut Replay, words: &[Vec<u8>]) {
+    if let Err(why) = replay.execute(&borrowed(words)) {
+        let command = words[..words.len().min(2)].join(&b' ').escape_ascii().to_string();
+        let (db, why) = (replay.db, clean(&why));
+        reading.note_gap(&format!("cannot replay {command:.200} in database {db}: {why}"));
+    }
+    for what in replay.left_out.drain(..) {
+        reading.leave_out(what);
     }
 }

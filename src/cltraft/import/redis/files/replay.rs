@@ -6,11 +6,12 @@
 
 use super::super::indexes::SourceIndexes;
 use super::super::libraries::library_name;
+use super::super::new_writes::equivalent_writes;
 use super::super::words::{
-    depends_on_filter_rules, differing_effect, filtered_paths, is, keeping_empty_roots,
-    matches_twice, number, without_decided_options,
+    NO_EFFECT, borrowed, depends_on_filter_rules, differing_effect, filtered_paths, is,
+    is_json_store, keeping_empty_roots, matches_twice, number, without_decided_options,
 };
-use super::scripts::LoggedScripts;
+use super::scripts::{LoggedScripts, REWRITE};
 use raftkv_kv::redis::{DATABASES, Db, dumped_libraries};
 use raftkv_kv::{Command, DetachedStore, Limits, PRODUCERS, Request};
 use raftkv_protocol::redis::resp::Version;
@@ -25,8 +26,6 @@ pub(super) const EARLIEST_MS: u64 = 1;
 const NO_WRITE: &str = "it is no write that the import can replay";
 const UNCERTAIN_FILTER: &str = "what its filter selects depends on the patch level of Redis's JSON \
     module. Run BGREWRITEAOF in Redis, and take the new files";
-const NO_EFFECT: &str = "it changes nothing here, but Redis may have created the members of its path. \
-    Run BGREWRITEAOF in Redis, and take the new files";
 pub(super) const REWRITE_IF_REMOVED: &str =
     "If Redis no longer has such data, run BGREWRITEAOF there, and take the new files";
 
@@ -67,12 +66,6 @@ fn needs_present_time(name: &[u8], args: &[&[u8]]) -> bool {
     pairs.any(|pair| is(pair[0], &["ex", "px"]) && number(pair[1]).is_some())
 }
 
-/// Such a command replies null only if a path has no parent, which Redis 8.12 can be set to create.
-fn is_unconditional_json_write(words: &[&[u8]]) -> bool {
-    let has_condition = || words.iter().skip(4).any(|word| is(word, &["nx", "xx"]));
-    is(words[0], &["json.merge", "json.mset"]) || (is(words[0], &["json.set"]) && !has_condition())
-}
-
 impl Replay {
     pub fn new(now_ms: u64) -> Self {
         Replay {
@@ -93,6 +86,9 @@ impl Replay {
         let (name, args) = (words[0].to_ascii_lowercase(), &words[1..]);
         if self.indexes.execute(words, &|index| self.store.has_keys_of(index)).is_some() {
             return Ok(());
+        }
+        if let Some(writes) = equivalent_writes(&name, args, &REDIS_LIMITS)? {
+            return writes.iter().try_for_each(|words| self.execute(&borrowed(words)));
         }
         let now_ms = if needs_present_time(&name, args) { self.now_ms } else { EARLIEST_MS };
         match (&name[..], args) {
@@ -162,10 +158,10 @@ impl Replay {
         let writes = self.scripts.writes_of(words, self.store.store(), selected as Db)?;
         let done = writes.iter().try_for_each(|(db, words)| {
             self.db = usize::from(*db);
-            self.execute(&words.iter().map(Vec::as_slice).collect::<Vec<_>>())
+            self.execute(&borrowed(words))
         });
         self.db = selected;
-        done.map_err(|why| format!("{why}, in a script. {}", super::scripts::REWRITE))
+        done.map_err(|why| format!("{why}, in a script. {REWRITE}"))
     }
 
     fn has_uncertain_filter(&self, words: &[&[u8]]) -> bool {
@@ -198,8 +194,8 @@ impl Replay {
         }
         match reply.strip_prefix(b"-") {
             Some(error) => Err(String::from_utf8_lossy(error.trim_ascii_end()).into_owned()),
-            None if reply == b"$-1\r\n" && is_unconditional_json_write(words) => {
-                Err(NO_EFFECT.into())
+            None if reply == b"$-1\r\n" && is_json_store(words[0]) => {
+                Err(format!("{NO_EFFECT}. {REWRITE}"))
             }
             None => Ok(()),
         }

@@ -1,8 +1,7 @@
 //! Up to Redis 4, an append-only file has each script itself, and not its effects. Such a script runs
 //! here without changing anything, only to learn its writes. The replay then executes those like any.
 
-use super::super::words::{is, number};
-use super::commands::OwnedWords;
+use super::super::words::{OwnedWords, is, number};
 use super::replay::{EARLIEST_MS, REDIS_LIMITS};
 use raftkv_kv::Store;
 use raftkv_kv::redis::{Bounds, DATABASES, Db};

@@ -39,8 +39,9 @@ fn ask_for_stream(
     (history, offset): (&str, &str),
 ) -> Result<(RedisConnection, Vec<String>), String> {
     let mut redis = RedisConnection::open(source)?;
-    // Without it, Valkey 9 cannot send fields that expire. Redis answers with an error.
-    redis.ask(&[b"REPLCONF", b"version", b"9.0.0"])?;
+    // Without it, Valkey ends the snapshot at a field that expires or at a path hash, and names
+    // neither. Redis answers with an error.
+    redis.ask(&[b"REPLCONF", b"version", b"9.2.0"])?;
     let mut ask =
         |line: String| match redis.ask(&line.split(' ').map(str::as_bytes).collect::<Vec<_>>())? {
             Reply::Error(error) => Err(format!(

@@ -29,7 +29,7 @@ use super::info::Info;
 use super::session::Session;
 use super::snapshot::{self, Counts, RdbSource};
 use super::words::{deletes_empty_roots, may_have_older_filters};
-use super::{NOT_COPIED, check_complete, dry_run};
+use super::{NOT_COPIED, check_complete, check_gaps, dry_run};
 use crate::backup::load::{Loading, write_all};
 use crate::command_line::import::{ImportPlan, RedisSource};
 use crate::command_line::units::format_bytes;
@@ -155,6 +155,7 @@ pub(in crate::import) fn follow(
     }
     copy.counts.indexes.check(plan.is_partial).map_err(nothing_done)?;
     check_complete(copy.counts.refused, plan)?;
+    check_gaps(copy.counts.gaps, plan).map_err(nothing_done)?;
     let session = following.begin(client, &copy)?;
     let keys = match following.run(copy, session) {
         Ok(keys) => keys,
@@ -319,6 +320,7 @@ impl<'a> Following<'a> {
         if copy.counts.refused > 0 && !self.plan.is_partial {
             return Err("the cluster cannot take the keys that are named above".to_owned());
         }
+        check_gaps(copy.counts.gaps, self.plan)?;
         copy.counts.indexes.check(self.plan.is_partial)?;
         self.target.capacity.check(&copy.counts.footprint)?;
         let mut writer = Session::of_import(&self.config, self.target.loading.id);
@@ -340,7 +342,7 @@ impl<'a> Following<'a> {
     ) -> Result<StreamOutcome, String> {
         let SnapshotCopy { link, spool, counts } = copy;
         let (offset, backlog) = (link.offset(), &Backlog::new(link.offset()));
-        self.left_out = counts.refused + counts.indexes.loss_count();
+        self.left_out = counts.refused + counts.gaps + counts.indexes.loss_count();
         thread::scope(|scope| {
             // Redis drops a replica that leaves too much unread, so this begins before the load.
             scope.spawn(move || link.receive(backlog));

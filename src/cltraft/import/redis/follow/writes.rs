@@ -8,8 +8,10 @@
 //! nothing expires before the cut-over.
 
 use super::super::indexes::SourceIndexes;
+use super::super::new_writes::equivalent_writes;
 use super::super::words::{
-    differing_effect, filtered_paths, is, keeping_empty_roots, number, without_decided_options,
+    borrowed, differing_effect, filtered_paths, is, keeping_empty_roots, number,
+    without_decided_options,
 };
 use super::cut_over::CHANNEL;
 use crate::complain;
@@ -69,7 +71,7 @@ fn next_command(mut bytes: &[u8]) -> Result<Option<(Words<'_>, &[u8])>, &'static
 }
 
 /// The name and the first argument, which is usually the key.
-fn in_words(words: &[&[u8]]) -> String {
+pub(in crate::import::redis) fn in_words(words: &[&[u8]]) -> String {
     let shown = |word: &&[u8]| word[..word.len().min(SHOWN_WORD_BYTES)].escape_ascii().to_string();
     words.iter().take(2).map(shown).collect::<Vec<_>>().join(" ")
 }
@@ -311,6 +313,7 @@ pub(super) struct Writes {
     pub may_have_older_filters: bool,
     pub indexes: SourceIndexes,
     left_out: u64,
+    limits: Limits,
     bytes_max: usize,
     commands_max: usize,
 }
@@ -335,6 +338,7 @@ impl Writes {
             may_have_older_filters: false,
             indexes: SourceIndexes::default(),
             left_out: 0,
+            limits: *limits,
             // The rest is for the last transaction, and for what a node adds to each command.
             bytes_max: FOLLOWED_BYTES_MAX.min(limits.command_bytes_max() / 8),
             commands_max: FOLLOWED_COMMANDS_MAX
@@ -407,6 +411,18 @@ impl Writes {
 
     fn read(&mut self, words: &[&[u8]]) -> Result<(), String> {
         let name = words[0].to_ascii_lowercase();
+        match equivalent_writes(&name, &words[1..], &self.limits) {
+            Ok(None) => self.read_plain(name, words),
+            Ok(Some(writes)) => writes.iter().try_for_each(|words| self.read(&borrowed(words))),
+            Err(why) => {
+                self.forget_cut_over();
+                self.leave_out(format!("Redis has run {}, but {why}", in_words(words)))
+            }
+        }
+    }
+
+    /// `name` is in lower case.
+    fn read_plain(&mut self, name: Vec<u8>, words: &[&[u8]]) -> Result<(), String> {
         match (&name[..], &words[1..]) {
             (b"multi", _) => self.is_in_transaction = true,
             (b"exec", _) => self.is_in_transaction = false,

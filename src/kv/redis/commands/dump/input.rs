@@ -107,11 +107,19 @@ pub struct Input<'a> {
     rest: &'a [u8],
     /// A string has announced more bytes than there are.
     is_string_cut_short: bool,
+    /// See [`listpack_entry`]. Never for `RESTORE`, whose outcome is part of the log's format.
+    takes_short_back_lengths: bool,
 }
 
 impl<'a> Input<'a> {
     pub fn new(cx: &'a Context, rest: &'a [u8]) -> Self {
-        Input { cx, rest, is_string_cut_short: false }
+        Input { cx, rest, is_string_cut_short: false, takes_short_back_lengths: false }
+    }
+
+    /// For what Redis has written into a file, or has sent to the import.
+    #[cfg(feature = "server")]
+    pub fn of_redis(cx: &'a Context, rest: &'a [u8]) -> Self {
+        Input { takes_short_back_lengths: true, ..Input::new(cx, rest) }
     }
 
     /// The number of unread bytes.
@@ -169,8 +177,8 @@ impl<'a> Input<'a> {
 
     /// So many bytes, without a length before them.
     #[cfg(feature = "server")]
-    pub fn raw(&mut self, length: u8) -> Parsed<&'a [u8]> {
-        self.take_string(length.into(), usize::MAX)
+    pub fn raw(&mut self, length: usize) -> Parsed<&'a [u8]> {
+        self.take_string(length, self.cx.value_bytes_max)
     }
 
     #[inline(never)]
@@ -194,8 +202,9 @@ impl<'a> Input<'a> {
                 (at, first == bytes.len() as i64 && bytes.pop() == Some(END))
             }
         };
+        let takes_short_back_lengths = self.takes_short_back_lengths;
         match is_sound && at <= bytes.len() {
-            true => Ok(Packed { packing, bytes, at, element_bytes_max }),
+            true => Ok(Packed { packing, bytes, at, element_bytes_max, takes_short_back_lengths }),
             false => Err(BAD_FORMAT),
         }
     }
@@ -215,6 +224,7 @@ pub struct Packed {
     bytes: Vec<u8>,
     at: usize,
     element_bytes_max: usize,
+    takes_short_back_lengths: bool,
 }
 
 impl Packed {
@@ -226,7 +236,7 @@ impl Packed {
     pub fn element(&mut self) -> Parsed<Vec<u8>> {
         let rest = &mut &self.bytes[self.at..];
         let element = match self.packing {
-            Packing::Listpack => listpack_entry(rest)?,
+            Packing::Listpack => listpack_entry(rest, self.takes_short_back_lengths)?,
             Packing::Ziplist => ziplist_entry(rest)?,
             Packing::Intset => digits(little_endian(rest, self.bytes[0].into())?),
         };
@@ -245,7 +255,9 @@ fn copied(rest: &mut &[u8], length: usize) -> Parsed<Vec<u8>> {
     take(rest, length).map(<[u8]>::to_vec)
 }
 
-fn listpack_entry(rest: &mut &[u8]) -> Parsed<Vec<u8>> {
+/// Where the length after an entry first needs one more byte, it begins with a zero. Redis 8.8 to 8.10
+/// leave that zero out.
+fn listpack_entry(rest: &mut &[u8], takes_short_back_lengths: bool) -> Parsed<Vec<u8>> {
     let before = rest.len();
     let element = match big_endian(rest, 1)? {
         number @ 0..0x80 => digits(number as i64),
@@ -263,7 +275,11 @@ fn listpack_entry(rest: &mut &[u8]) -> Parsed<Vec<u8>> {
         kind @ 0xF1..=0xF4 => digits(little_endian(rest, [2, 3, 4, 8][kind - 0xF1])?),
         _ => return Err(BAD_FORMAT),
     };
-    take(rest, back_length_bytes(before - rest.len()))?;
+    let length = before - rest.len();
+    let is_short = takes_short_back_lengths
+        && matches!(length, 16_383 | 2_097_151 | 268_435_455)
+        && rest.first() == Some(&0x7F);
+    take(rest, back_length_bytes(length) - usize::from(is_short))?;
     Ok(element)
 }
 

@@ -8,6 +8,7 @@
 mod indexes;
 mod listpacks;
 mod module_state;
+mod new_types;
 mod old_types;
 mod reader;
 mod store;
@@ -15,6 +16,7 @@ mod stream;
 mod writer;
 
 pub use indexes::SearchItem;
+pub use new_types::{CompressedBitmap, EXPIRING_MEMBERS, NewValue};
 pub use reader::{PRODUCERS, RdbItem, RdbReader, RdbRole};
 pub use store::DetachedStore;
 pub use stream::RdbStream;
@@ -26,6 +28,13 @@ use crate::redis::plain_context::PlainContext;
 use crate::redis::{Invocation, ReadOnly, row_named};
 use std::pin::pin;
 use std::task::{self, Poll, Waker};
+
+/// Redis and Valkey each have their own meaning for these three.
+const NO_EVICTION: u8 = 241;
+const TEMPLATE: u8 = 242;
+const KEY_METADATA: u8 = 243;
+const VALKEY_WRITE: u8 = 242;
+const VALKEY_SLOT_IMPORT: u8 = 243;
 
 const SLOT_SIZES: u8 = 244;
 const FUNCTIONS: u8 = 245;
@@ -77,7 +86,7 @@ pub fn rewrite_rdb(file: &[u8], piece_bytes: usize) -> Result<Vec<u8>, String> {
                     one.create(index)?;
                     writer.add_indexes(&one, &mut out);
                 }
-                RdbItem::ModuleKey { .. } | RdbItem::Search(_) | RdbItem::LeftOut(_) => {}
+                _ => {}
             }
         }
     }

@@ -50,7 +50,7 @@ fn score(input: &mut Input<'_>) -> Parsed<f64> {
         [253] => Err(BAD_FORMAT),
         [254] => Ok(f64::INFINITY),
         [255] => Ok(f64::NEG_INFINITY),
-        [length] => lenient_double(input.raw(length)?).ok_or(BAD_FORMAT),
+        [length] => lenient_double(input.raw(length.into())?).ok_or(BAD_FORMAT),
     }
 }
 

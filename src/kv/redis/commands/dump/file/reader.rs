@@ -4,19 +4,23 @@
 //! there are twice as many bytes.
 
 use super::super::documents::{self, MODULE_VALUE};
-use super::super::input::{Input, Parsed};
+use super::super::input::{BAD_FORMAT, Input, Parsed};
 use super::super::{
     STREAM_4, STREAM_5, VALKEY_HASH, VALKEY_VERSION, crc64, is_saved_empty, layout_of, read_value,
 };
 use super::module_state::ModuleState;
+use super::new_types::Templates;
 use super::*;
-use crate::{Data, Key, SavedKey};
+use crate::{Data, Key, SavedKey, parse_integer};
 
 const NAME_BYTES: usize = 9;
 /// The oldest version with a checksum, which Redis 2.6 wrote.
 const CHECKSUM_VERSION_MIN: u16 = 5;
-/// That of Redis 8.8. A later file is read as far as its records are known.
-const NEWEST_VERSION: u16 = 14;
+/// Those of Redis 8.12 and Valkey 9.2. A later file is read as far as its records are known.
+const NEWEST_VERSION: u16 = 17;
+const NEWEST_VALKEY_VERSION: u16 = 81;
+/// A type of Redis 8.8.
+const ARRAY: u8 = 28;
 /// A master that streams a file marks its end with so many hexadecimal digits. `redis-cli --rdb -`
 /// cannot remove them.
 const MARK_BYTES: usize = 40;
@@ -28,11 +32,26 @@ pub const PRODUCERS: &str =
 
 pub enum RdbItem {
     Key(SavedKey),
-    /// A key whose type belongs to a module, unless it is a document that we can read.
-    ModuleKey {
+    /// A key that raftkv cannot hold, such as one whose type belongs to a module.
+    RefusedKey {
         db: usize,
         key: Key,
         why: String,
+    },
+    /// The caller expands it, because only the caller knows how long a value may be.
+    Bitmap {
+        db: usize,
+        key: Key,
+        bitmap: CompressedBitmap,
+        expires_at: u64,
+    },
+    /// `BLESS` has protected the next key from eviction.
+    Blessing,
+    /// A master of Valkey that does not fork sends its writes between the keys of a snapshot. A replica
+    /// keeps that snapshot as its file.
+    Write {
+        db: usize,
+        words: Vec<Vec<u8>>,
     },
     /// The code of a library of functions.
     Library(Vec<u8>),
@@ -74,6 +93,8 @@ enum Record {
     Items(Vec<RdbItem>),
     Database(usize),
     Expiry(u64),
+    Blessing,
+    Template(u64, Vec<Vec<u8>>),
     RedisVersion(String),
     End {
         checksum: u64,
@@ -96,6 +117,7 @@ pub struct RdbReader {
     /// 0 until the name is read.
     version: u16,
     redis_version: String,
+    templates: Templates,
     db: usize,
     /// That of the next key.
     expires_at: u64,
@@ -118,6 +140,7 @@ impl RdbReader {
             crc: 0,
             version: 0,
             redis_version: String::new(),
+            templates: Templates::new(),
             db: 0,
             expires_at: 0,
             has_ended: false,
@@ -161,7 +184,7 @@ impl RdbReader {
     /// sentence that begins with the name of the file.
     pub fn next_item(&mut self) -> Result<Option<RdbItem>, String> {
         self.read_item().map_err(|why| match self.version {
-            ..=NEWEST_VERSION | VALKEY_VERSION => why,
+            ..=NEWEST_VERSION | VALKEY_VERSION..=NEWEST_VALKEY_VERSION => why,
             version => format!("has the unknown version {version} of the RDB format, and {why}"),
         })
     }
@@ -182,7 +205,7 @@ impl RdbReader {
                 self.consume(NAME_BYTES);
                 continue;
             }
-            let mut input = Input::new(&self.cx, unread);
+            let mut input = Input::of_redis(&self.cx, unread);
             let record = self.read_record(&mut input);
             let (bytes, may_be_cut_short) = (unread.len() - input.left(), input.may_be_cut_short());
             self.cx.mailbox.take();
@@ -206,6 +229,8 @@ impl RdbReader {
                     match record {
                         Record::Database(db) => self.db = db,
                         Record::Expiry(at_ms) => self.expires_at = at_ms,
+                        Record::Blessing => return Ok(Some(RdbItem::Blessing)),
+                        Record::Template(id, names) => _ = self.templates.insert(id, names),
                         Record::RedisVersion(version) => self.redis_version = version,
                         Record::Item(item) => {
                             self.expires_at = 0;
@@ -247,7 +272,7 @@ impl RdbReader {
     fn read_record(&self, input: &mut Input<'_>) -> Parsed<Record> {
         // A time before 1970 has passed, too.
         let expiry = |at_ms: i64| Record::Expiry(at_ms.max(1) as u64);
-        let [kind] = input.array()?;
+        let ([kind], is_valkey) = (input.array()?, self.version >= VALKEY_VERSION);
         match kind {
             END if self.version < CHECKSUM_VERSION_MIN => return Ok(Record::End { checksum: 0 }),
             END => return Ok(Record::End { checksum: u64::from_le_bytes(input.array()?) }),
@@ -272,15 +297,36 @@ impl RdbReader {
             DATABASE_SIZES => skip_numbers(input, 2)?,
             SLOT_SIZES => skip_numbers(input, 3)?,
             MODULE_STATE => return Ok(Record::Items(ModuleState::read(input)?.items())),
-            0x80.. => {
-                let at = self.offset;
-                return Ok(Record::Unknown(format!(
-                    "has a record of the unknown kind {kind} at byte {at}: it is damaged, or too new"
-                )));
+            NO_EVICTION if !is_valkey => return Ok(Record::Blessing),
+            TEMPLATE if !is_valkey => {
+                return Ok(Record::Template(input.length()?, new_types::read_names(input)?));
             }
+            VALKEY_WRITE if is_valkey => {
+                let words = read_command(input)?;
+                // A transaction may lack its beginning, so Valkey executes its commands one by one.
+                if !matches!(&words[0].to_ascii_lowercase()[..], b"multi" | b"exec") {
+                    return Ok(Record::Item(RdbItem::Write { db: self.db, words }));
+                }
+            }
+            0x80.. => return Ok(self.unknown_record(kind, is_valkey)),
             _ => return self.read_key(kind, input),
         }
         Ok(Record::Ignored)
+    }
+
+    fn unknown_record(&self, kind: u8, is_valkey: bool) -> Record {
+        let at = self.offset;
+        Record::Unknown(match (kind, is_valkey) {
+            (KEY_METADATA, false) => {
+                format!("has a module's metadata of a key at byte {at}, which raftkv cannot keep")
+            }
+            (VALKEY_SLOT_IMPORT, true) => {
+                "was saved during a migration of slots: let that end, and save again".to_owned()
+            }
+            _ => format!(
+                "has a record of the unknown kind {kind} at byte {at}: it is damaged, or too new"
+            ),
+        })
     }
 
     fn read_key(&self, kind: u8, input: &mut Input<'_>) -> Parsed<Record> {
@@ -290,17 +336,34 @@ impl RdbReader {
                 Ok(it) => {
                     RdbItem::Key(SavedKey::new(db, key, Data::Collection(it), self.expires_at))
                 }
-                Err(why) => RdbItem::ModuleKey { db, key, why },
+                Err(why) => RdbItem::RefusedKey { db, key, why },
             }));
+        }
+        if new_types::is_new(kind, self.version) {
+            let expires_at = self.expires_at;
+            return Ok(Record::Item(
+                match new_types::read(&self.cx, input, kind, &self.templates)? {
+                    NewValue::Plain(it) => {
+                        RdbItem::Key(SavedKey::new(db, key, Data::Collection(it), expires_at))
+                    }
+                    NewValue::Bitmap(bitmap) => RdbItem::Bitmap { db, key, bitmap, expires_at },
+                    NewValue::Refused(why) => RdbItem::RefusedKey { db, key, why: why.to_owned() },
+                },
+            ));
         }
         let is_old = old_types::is_old(kind);
         if (!is_old && layout_of(kind).is_err())
             || (kind == VALKEY_HASH && self.version < VALKEY_VERSION)
         {
             let (name, at) = (key[..key.len().min(SHOWN_NAME_BYTES)].escape_ascii(), self.offset);
+            let what = if kind == ARRAY {
+                "type array".to_owned()
+            } else {
+                format!("unknown type {kind}")
+            };
             return Ok(Record::Unknown(format!(
-                "has the key \"{name}\" of the unknown type {kind} at byte {at}, so the rest cannot be \
-                 read: delete that key in Redis, unless the file is damaged"
+                "has the key \"{name}\" of the {what} at byte {at}, so the rest cannot be read: \
+                 delete that key in Redis, unless the file is damaged"
             )));
         }
         let data = if is_old {
@@ -329,6 +392,30 @@ fn version_of(file: &[u8]) -> Result<u16, String> {
         Some(version @ 1..) => Ok(version),
         _ => Err("is no RDB file of Redis or Valkey".to_owned()),
     }
+}
+
+/// An array of RESP, with at least one word.
+fn read_command(input: &mut Input<'_>) -> Parsed<Vec<Vec<u8>>> {
+    let word = |input: &mut Input<'_>| {
+        let length = read_head(input, b'$')?;
+        let word = input.raw(length)?.to_vec();
+        if input.array()? == *b"\r\n" { Ok(word) } else { Err(BAD_FORMAT) }
+    };
+    match read_head(input, b'*')? {
+        0 => Err(BAD_FORMAT),
+        count => (0..count).map(|_| word(input)).collect(),
+    }
+}
+
+/// A line with this marker and a number.
+fn read_head(input: &mut Input<'_>, marker: u8) -> Parsed<usize> {
+    const LINE_BYTES_MAX: usize = 24;
+    let mut line = Vec::new();
+    while !line.ends_with(b"\r\n") && line.len() < LINE_BYTES_MAX {
+        line.extend(input.array::<1>()?);
+    }
+    let digits = line.strip_prefix(&[marker]).and_then(|it| it.strip_suffix(b"\r\n"));
+    digits.and_then(parse_integer).and_then(|it| it.try_into().ok()).ok_or(BAD_FORMAT)
 }
 
 fn skip_numbers(input: &mut Input<'_>, count: usize) -> Parsed<()> {
