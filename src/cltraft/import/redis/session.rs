@@ -5,7 +5,7 @@
 //! Changes of functions cannot be in a transaction, so they are sent in a form that may be repeated.
 
 use super::connection::{RedisConnection, Reply};
-use super::follow::writes::{Batch, in_words};
+use super::follow::writes::{self, Batch};
 use super::words::{NO_EFFECT, is_json_store};
 use crate::command_line::import::Endpoint;
 use crate::complain;
@@ -288,7 +288,7 @@ fn failures(batch: &Batch, replies: &[Reply]) -> Vec<String> {
             Reply::Null if is_json_store(words[0]) => NO_EFFECT,
             _ => return None,
         };
-        Some(format!("{} fails in the cluster: {why}", in_words(&words)))
+        Some(format!("{} fails in the cluster: {why}", writes::in_words(&words)))
     };
     batch.each_command().zip(replies).filter_map(failure).collect()
 }
