@@ -268,11 +268,12 @@ fn any_flipped_bit_of_a_torn_log_is_harmless_or_reported_as_damage() {
 /// Promise: A node that may have lost its vote does not start.
 #[test]
 fn a_node_that_may_have_lost_a_vote_does_not_start() {
+    // A batch in the segment's first block would write the copy of the hard state anyway.
     let batches = [
-        Batch { hard_state: Some(hard_state(4, None)), entries: vec![command(4, 1, b"a")] },
+        Batch { hard_state: Some(hard_state(4, None)), entries: vec![command(4, 1, &[7; 5000])] },
         Batch { hard_state: Some(hard_state(5, Some(2))), entries: vec![] },
     ];
-    let written = Written::new(SEGMENT_BYTES, &batches);
+    let written = Written::new(16 << 10, &batches);
     let (_, last) = written.last_batch();
     let flipped = |places: &[usize]| {
         let mut files = written.files.clone();
