@@ -7,9 +7,13 @@
 //!                              of this file (`stamp.rs`), each with 16 hexadecimal digits
 //! ```
 //!
-//! That is the file `newest`, which a backup overwrites. An empty file `newest-SEGMENT-SNAPSHOT` has the
-//! same numbers in its name, so it outlasts a backup, and then proves that there are later files. Those
-//! files themselves prove nothing, because 0.9.0, or a crash, leaves them without a note.
+//! That is the file `newest`, which a backup overwrites. Its witness is an empty file with the same
+//! numbers in its name, `newest-SEGMENT-SNAPSHOT-IDENTITY`. So the witness outlasts a backup, and then
+//! proves that there are later files. Those files themselves prove nothing, because 0.9.0, or a crash,
+//! leaves them without a note.
+//!
+//! A copy of a running node may have a note about files that came after its listing. It lacks that
+//! note's witness too.
 //!
 //! Nothing here is synced. A note that a power cut has set back is no copy, and so proves nothing.
 
@@ -44,12 +48,17 @@ fn numbers_in<const N: usize>(text: &str, separator: char) -> Option<[u64; N]> {
     numbers.collect::<Option<Vec<_>>>()?.try_into().ok()
 }
 
-/// The files that have the numbers in their names.
-fn witnesses(data_dir: &Path) -> impl Iterator<Item = (PathBuf, NewestFiles)> {
+struct Witness {
+    path: PathBuf,
+    files: NewestFiles,
+    identity: u64,
+}
+
+fn witnesses(data_dir: &Path) -> impl Iterator<Item = Witness> {
     fs::read_dir(data_dir).into_iter().flatten().flatten().filter_map(|entry| {
-        let [segment, snapshot] =
+        let [segment, snapshot, identity] =
             numbers_in(entry.file_name().to_str()?.strip_prefix("newest-")?, '-')?;
-        Some((entry.path(), NewestFiles { segment, snapshot }))
+        Some(Witness { path: entry.path(), files: NewestFiles { segment, snapshot }, identity })
     })
 }
 
@@ -60,11 +69,13 @@ impl NewestFiles {
         // A new file has a new identity, so `cp -a` of an earlier note is recognized as a copy.
         let temporary = data_dir.join("newest.tmp");
         let mut file = private_files::create(&temporary)?;
-        let text = format!("{TITLE}{segment:016x} {snapshot:016x} {:016x}\n", identity_of(&file)?);
-        file.write_all(text.as_bytes())?;
+        let numbers = format!("{segment:016x} {snapshot:016x} {:016x}", identity_of(&file)?);
+        file.write_all(format!("{TITLE}{numbers}\n").as_bytes())?;
+        // After a crash and a move, no former witness may seem later than the note.
+        witnesses(data_dir).try_for_each(|it| fs::remove_file(it.path))?;
         fs::rename(temporary, data_dir.join(NEWEST_FILE))?;
-        private_files::create(&data_dir.join(format!("newest-{segment:016x}-{snapshot:016x}")))?;
-        witnesses(data_dir).filter(|it| it.1 != self).try_for_each(|it| fs::remove_file(it.0))
+        let witness = format!("newest-{}", numbers.replace(' ', "-"));
+        private_files::create(&data_dir.join(witness)).map(drop)
     }
 }
 
@@ -77,13 +88,16 @@ impl NoteOrigin {
         let file = File::open(data_dir.join(NEWEST_FILE)).ok()?;
         let text = io::read_to_string(&file).ok()?;
         let [segment, snapshot, identity] = numbers_in(text.strip_prefix(TITLE)?.trim_end(), ' ')?;
-        Some(if identity_of(&file).ok()? == identity {
-            NoteOrigin::Original
-        } else if witnesses(data_dir).any(|(_, it)| it.segment > segment || it.snapshot > snapshot)
-        {
-            NoteOrigin::CopyOverLaterFiles
-        } else {
-            NoteOrigin::Copy
-        })
+        if identity_of(&file).ok()? == identity {
+            return Some(NoteOrigin::Original);
+        }
+        let has_witness = witnesses(data_dir).any(|it| it.identity == identity);
+        let is_later = |Witness { files, .. }| {
+            files.segment > segment
+                || files.snapshot > snapshot
+                || (!has_witness && files == NewestFiles { segment, snapshot })
+        };
+        let has_later = witnesses(data_dir).any(is_later);
+        Some(if has_later { NoteOrigin::CopyOverLaterFiles } else { NoteOrigin::Copy })
     }
 }

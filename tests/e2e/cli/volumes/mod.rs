@@ -50,6 +50,20 @@ fn a_volume_that_is_unpacked_over_later_files_is_loaded() {
 }
 
 #[test]
+fn a_backup_that_has_missed_the_newest_segment_is_a_restore_too() {
+    let mut dir = RedisDir::with("unrelated", "");
+    let mut client = dir.serve(&SMALL_SEGMENTS);
+    client.expect(&[("SET a backup", "+OK"), ("SAVE", "+OK")]);
+    shell(&dir.path, "find . -type f > ../listing");
+    fill_segments(&mut client);
+    shell(&dir.path, "tar --ignore-failed-read -T ../listing -cf ../backup.tar");
+    dir.serve(&SMALL_SEGMENTS).expect(&[("SET a mistake", "+OK")]);
+    dir.cluster.kill(0);
+    shell(&dir.path, "tar -xf ../backup.tar");
+    dir.serve(&SMALL_SEGMENTS).expect(&[("GET a", "backup")]);
+}
+
+#[test]
 fn later_files_that_0_9_0_has_not_noted_are_no_restore() {
     let mut dir = RedisDir::with("unrelated", "");
     let mut client = dir.serve(&SMALL_SEGMENTS);
