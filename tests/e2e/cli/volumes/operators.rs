@@ -199,8 +199,7 @@ impl Operator {
         self.shell("rm -r *; mv ../mirror/* .; rmdir ../mirror");
     }
 
-    /// Returns the lists that the node's directory may have afterwards, if it counts, and whether a backup
-    /// was put back.
+    /// Returns the lists that the node may take from its directory, and whether a backup was put back.
     fn handle_volumes(&mut self) -> (Vec<List>, bool) {
         if self.backups.is_empty() || self.random.u8(..3) == 0 {
             let to = format!("../backup-{}", self.backups.len());
