@@ -46,6 +46,11 @@ impl SettingsCheck {
         }
     }
 
+    /// Whether the last value of this setting is `value`.
+    pub fn has(&self, name: &str, value: &str) -> bool {
+        self.raw.redis.is(name, value)
+    }
+
     /// Those of a node with ample memory.
     pub fn limits(&self) -> Limits {
         Limits { key_bytes_max: self.raw.key_bytes_max, value_bytes_max: self.raw.value_bytes_max }

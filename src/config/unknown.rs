@@ -45,7 +45,7 @@ mod tests {
             "array-slice-bits 12",
             "vm-enabled no",
             "search.workers 4",
-            "maxmemory-scripts 0",
+            "maxmemory-functions 0",
             "cachedirname x",
         ] {
             assert!(is_ignored(line), "{line}");

@@ -117,6 +117,11 @@ const TABLE: &[(&str, Meaning)] = &[
         Put the file there, or use cltraft import --from-rdb" }),
     ("tls-key-file-pass", Refused { unless: "", why: "an encrypted key cannot be read. Decrypt it with \
         openssl pkey" }),
+    ("tls-alt-cert-file tls-alt-key-file tls-alt-key-file-pass", Refused { unless: "", why: "a port has \
+        only one certificate" }),
+    ("tls-expected-peer-name", Refused { unless: "", why: "a node is no replica of Redis, and has no \
+        cluster bus" }),
+    ("tls-groups", Refused { unless: "", why: "the groups of the key exchange are fixed" }),
     ("bind-source-addr", Refused { unless: "", why: "the routing table chooses the source address" }),
     ("socket-mark-id", Refused { unless: "0", why: "sockets have no marks for a firewall" }),
     ("search-default-scorer", Refused { unless: "BM25STD", why: "the default scorer is fixed. Give each \
@@ -192,6 +197,11 @@ const TABLE: &[(&str, Meaning)] = &[
     ("hash-max-template-entries hash-min-template-entries hash-rdb-load-max-template-entries \
       hash-rdb-load-min-template-entries hash-rdb-load-template-disassembly-threshold \
       off-cpu-tracking repl-compression repl-throttling-enabled", NoEffect),
+    // Redis 8.12 and Valkey 9.2 have added these.
+    ("bitmap-default-roaring cluster-bus-port-protected-mode cluster-replica-priority \
+      forkless-infrastructure-enabled forkless-policy hotkeys-sampling-percentage hotkeys-top-k \
+      hotkeys-window-seconds io-threads-client-types maxclients-reserved maxmemory-scripts \
+      priority-preemptive-poll-interval-us priority-subnets stream-stats", NoEffect),
     // What these would allow does not exist.
     ("backup-sealed-ttl backupdirname enable-debug-command enable-module-command \
       enable-protected-configs", NoEffect),

@@ -37,14 +37,30 @@ fn it_names_the_writes_that_would_stop_the_takeover() {
 
 #[test]
 fn a_node_with_the_memory_that_it_names_takes_the_data_over() {
-    let mut dir = RedisDir::with("appendonly.aof", aof(&["SETRANGE long 20000000 x"]));
-    let said =
-        check(&dir, "--from-rdb appendonly.aof --redis-conf /dev/null --output json", 0, &[]);
-    let (_, rest) = said.split_once("\"memory_bytes\":").expect("the field");
-    let bytes: String = rest.chars().take_while(char::is_ascii_digit).collect();
-    let within = |limit| [&APPEND_ONLY[..], &["--memory-limit", limit]].concat();
-    dir.refuses(&within("128MiB"), "cannot copy");
-    dir.serve(&within(&bytes)).expect(&[("STRLEN long", ":20000001")]);
+    let deleted = aof(&["SETRANGE a 65000000 x", "SETRANGE b 65000000 x", "FLUSHALL"]);
+    let long = aof(&["SETRANGE long 20000000 x"]);
+    for (log, why, length) in [(long, "cannot copy", ":20000001"), (deleted, "do not fit", ":0")] {
+        let mut dir = RedisDir::with("appendonly.aof", log);
+        let said =
+            check(&dir, "--from-rdb appendonly.aof --redis-conf /dev/null --output json", 0, &[]);
+        let (_, rest) = said.split_once("\"memory_bytes\":").expect("the field");
+        let bytes: String = rest.chars().take_while(char::is_ascii_digit).collect();
+        let within = |limit| [&APPEND_ONLY[..], &["--memory-limit", limit]].concat();
+        dir.refuses(&within("128MiB"), why);
+        dir.serve(&within(&bytes)).expect(&[("STRLEN long", length)]);
+    }
+}
+
+#[test]
+fn a_last_write_that_is_cut_short_counts_as_in_the_takeover() {
+    let mut dir = RedisDir::with("appendonly.aof", aof(&["SET a 1"]) + "*3\r\n$3\r\nSE");
+    let line = "--from-rdb appendonly.aof --redis-conf redis.conf";
+    dir.write("redis.conf", "aof-load-truncated no\n");
+    check(&dir, line, 1, &["ends within the write"]);
+    dir.refuses(&[&APPEND_ONLY[..], &["--aof-load-truncated", "no"]].concat(), "ends within");
+    dir.write("redis.conf", "");
+    check(&dir, line, 0, &["ends within the write"]);
+    dir.serve(&APPEND_ONLY).expect(&[("GET a", "1")]);
 }
 
 #[test]

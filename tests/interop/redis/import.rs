@@ -412,6 +412,8 @@ fn a_dry_run_without_a_cluster_names_what_would_stop_a_takeover() {
         succeed(&mut redis, "CONFIG SET min-replicas-to-write 1");
         check(1, &["min-replicas-to-write '1'", "has all commands"]);
         succeed(&mut redis, "CONFIG SET min-replicas-to-write 0");
+        succeed(&mut redis, "CONFIG SET appendonly yes");
+        check(0, &["Run BGREWRITEAOF before the swap"]);
         succeed(&mut redis, "PFSELFTEST");
         check(1, &["raftkv lacks PFSELFTEST"]);
     }

@@ -56,8 +56,8 @@ pub(super) fn report(
         lines.push(match (&fit, limit.map(format_bytes), memory) {
             (Err(why), ..) => why.clone(),
             (Ok(()), _, Some(memory)) => format!(
-                "without a cluster: the keys take {}, so a node needs a memory limit of at least {} \
-                 MiB, and more for growth and search indexes",
+                "without a cluster: the keys take {}. To load them, a node needs a memory limit of at \
+                 least {} MiB, and more for growth and search indexes",
                 format_bytes(bytes),
                 memory >> 20
             ),

@@ -40,6 +40,8 @@ pub(super) struct RdbSource<'a> {
 #[derive(Default)]
 pub(super) struct Counts {
     pub footprint: Footprint,
+    /// The largest size of the store during a replay.
+    pub peak_bytes: usize,
     pub copied: u64,
     pub refused: u64,
     pub expired: u64,

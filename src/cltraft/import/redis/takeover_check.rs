@@ -17,6 +17,8 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 const MIB: usize = 1024 * 1024;
+const OLDER_WRITES: &str = "warning: the node will replay Redis's append-only files, whose older writes \
+    may stop it or need more memory. Run BGREWRITEAOF before the swap, or check them with --from-rdb";
 
 /// What a takeover needs besides keys that it can take.
 pub(in crate::import) struct TakeoverNeeds {
@@ -51,7 +53,10 @@ fn check(plan: &ImportPlan, to: &mut To<'_>) -> Result<Exit, CliError> {
     let settings = read_settings(plan).map_err(nothing_done)?;
     let mut target = Target::checking(settings.limits());
     let (counts, info) = match &plan.source {
-        Source::Rdb(file) => (files::count(file, &target, plan.is_partial)?, None),
+        Source::Rdb(file) => {
+            let accepts_torn_end = !settings.has("aof-load-truncated", "no");
+            (files::count(file, &target, plan.is_partial, accepts_torn_end)?, None)
+        }
         Source::Redis(source) if source.step == RedisStep::Follow => {
             follow::count(source, &target).map(|(counts, info)| (counts, Some(info)))?
         }
@@ -60,6 +65,9 @@ fn check(plan: &ImportPlan, to: &mut To<'_>) -> Result<Exit, CliError> {
         }
         Source::Etcd(_) | Source::LostRedis => unreachable!("these have no dry run"),
     };
+    if info.is_some() && settings.has("appendonly", "yes") {
+        complain(OLDER_WRITES);
+    }
     target.takeover = Some(needs_of(&counts, settings));
     dry_run::report(&target, &counts, info.as_ref(), to)
 }
@@ -92,7 +100,7 @@ fn add_shown_settings(source: &RedisSource, settings: &mut SettingsCheck) -> Res
 }
 
 fn needs_of(
-    Counts { footprint, libraries, .. }: &Counts,
+    Counts { footprint, peak_bytes, libraries, .. }: &Counts,
     settings: SettingsCheck,
 ) -> TakeoverNeeds {
     let store_bytes = footprint.store_bytes as usize;
@@ -108,7 +116,7 @@ fn needs_of(
     if let Err(why) = Scripts::default().examine_libraries(libraries.clone(), &loading) {
         obstacles.push(format!("cannot load the functions: {why}"));
     }
-    let memory_bytes =
-        memory_needed(store_bytes).max(smallest_memory_limit(footprint.largest_write as usize));
+    let memory_bytes = memory_needed(store_bytes.max(*peak_bytes))
+        .max(smallest_memory_limit(footprint.largest_write as usize));
     TakeoverNeeds { memory_bytes: memory_bytes.next_multiple_of(MIB) as u64, obstacles }
 }

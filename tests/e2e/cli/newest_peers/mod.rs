@@ -92,7 +92,8 @@ fn follow(cluster: &Cluster, snapshot: &[u8], stream: &[u8], status: i32) -> Str
 
 #[test]
 fn both_kinds_of_files_of_redis_8_12_are_taken_over() {
-    RedisDir::with("dump.rdb", SNAPSHOT).serve(&[]).expect(&SAVED);
+    let flags = ["--bitmap-default-roaring", "yes", "--hash-min-template-entries", "2"];
+    RedisDir::with("dump.rdb", SNAPSHOT).serve(&flags).expect(&SAVED);
     let mut dir = RedisDir::with("appendonly.aof", [SNAPSHOT, LOG].concat());
     dir.serve(&APPEND_ONLY).expect(&[&SAVED[..], &LOGGED].concat());
 }
@@ -205,7 +206,7 @@ fn a_compressed_file_of_valkey_is_read_unless_it_is_damaged() {
 #[test]
 fn writes_between_the_keys_of_a_file_are_replayed_or_named() {
     let mut dir = RedisDir::with("dump.rdb", REPLICA);
-    dir.serve(&[]).expect(&[
+    dir.serve(&["--forkless-infrastructure-enabled", "yes"]).expect(&[
         ("GET late", "bc"),
         ("DBSIZE", ":21"),
         ("SELECT 1", "+OK"),

@@ -67,14 +67,17 @@ pub(in crate::import) fn import(
     Ok(if is_complete { Exit::Done } else { Exit::No })
 }
 
-/// Only checks and counts what the files have.
+/// Only checks and counts what a takeover would find in the files.
 pub(super) fn count(
     file: &FileName,
     target: &Target,
     is_partial: bool,
+    accepts_torn_end: bool,
 ) -> Result<Counts, CliError> {
-    let read = SourceFiles::open(file).and_then(|files| files.read(target, is_partial));
-    Ok(read.map_err(nothing_done)?.1)
+    let files = SourceFiles::open(file).map_err(nothing_done)?;
+    // Redis may go on writing until the swap.
+    let files = SourceFiles { versions: Vec::new(), accepts_torn_end, ..files };
+    Ok(files.read(target, is_partial).map_err(nothing_done)?.1)
 }
 
 /// The length and the modification time of a regular file.
@@ -93,6 +96,8 @@ struct SourceFiles {
     /// Why the files are not all that Redis has written, if their names show that.
     lack: Option<String>,
     versions: Vec<(PathBuf, FileVersion)>,
+    /// See [`Replaying::accepts_torn_end`].
+    accepts_torn_end: bool,
 }
 
 impl SourceFiles {
@@ -103,6 +108,7 @@ impl SourceFiles {
             has_manifest: false,
             lack: None,
             versions: Vec::new(),
+            accepts_torn_end: false,
         };
         let FileName::Path(path) = file else {
             files.parts.push(InputFile::open(file)?);
@@ -149,7 +155,9 @@ impl SourceFiles {
         }
         snapshot::collect(target, now_ms, |reading| {
             let mut replay = Replay::new(now_ms);
-            let commands = Replaying::new(reading, &mut replay).read_parts(self.parts)?;
+            let accepts_torn_end = self.accepts_torn_end;
+            let commands = Replaying { accepts_torn_end, ..Replaying::new(reading, &mut replay) }
+                .read_parts(self.parts)?;
             match format {
                 _ if !is_alone || commands > 0 => {}
                 FileFormat::Rdb(RdbRole::Base) => {
@@ -185,8 +193,9 @@ struct Replaying<'a, 'b> {
 }
 
 /// Ends a replay with a message before the kernel ends it without one.
-fn check_memory(replay: &Replay, limit_bytes: usize) -> Result<(), String> {
+fn check_memory(counts: &mut Counts, replay: &Replay, limit_bytes: usize) -> Result<(), String> {
     let bytes = replay.store.bytes();
+    counts.peak_bytes = counts.peak_bytes.max(bytes);
     check_data_fit(bytes, bytes, limit_bytes)
 }
 
@@ -232,7 +241,7 @@ impl<'a, 'b> Replaying<'a, 'b> {
                     }
                     refused => reading.take(refused)?,
                 }
-                check_memory(self.replay, self.memory_limit_bytes)
+                check_memory(&mut reading.counts, self.replay, self.memory_limit_bytes)
             })?;
             self.replay.deletes_empty_roots = deletes_empty_roots(preamble.redis_version());
             self.replay.may_have_older_filters = may_have_older_filters(preamble.redis_version());
@@ -248,7 +257,7 @@ impl<'a, 'b> Replaying<'a, 'b> {
                 Ok(Some(transaction)) => {
                     self.commands += transaction.len() as u64;
                     transaction.iter().for_each(|words| execute(self.reading, self.replay, words));
-                    check_memory(self.replay, self.memory_limit_bytes)?;
+                    check_memory(&mut self.reading.counts, self.replay, self.memory_limit_bytes)?;
                     continue;
                 }
                 Ok(None) => return Ok(()),
