@@ -273,8 +273,7 @@ impl<D: Disk> Server<D> {
         access.require_password(&self.config, files, all_passwords, node, now);
         // The settings of a survivor still name its peers, and may be as outdated as theirs.
         let of_single = logged.as_ref().filter(|_| is_alone && self.config.members.len() == 1);
-        let default = of_single.and_then(|it| it.users.get(DEFAULT_USER));
-        access.restore_password(&self.config, default, now);
+        access.restore_password(of_single.and_then(|it| it.users.get(DEFAULT_USER)), now);
         self.start_writes.ends_overrides = of_single.is_some_and(|it| it.has_settings);
         self.presume_users(logged.as_ref());
         self.peers.set_required_passwords(&self.config.logins.passwords, self.awaits_logins());

@@ -412,6 +412,7 @@ fn a_password_of_the_settings_ends_with_them_and_what_acl_setuser_has_set_stays(
     for (setting, command, login) in [
         (flag, "PING", None),
         (declared, "PING", None),
+        ("--requirepass a --user default on >a >c ~* +@all", "PING", None),
         (flag, "CONFIG SET requirepass tried", None),
         (flag, "ACL SETUSER default >b", Some("b")),
         (declared, "ACL SETUSER default resetpass >b", Some("b")),
@@ -419,7 +420,7 @@ fn a_password_of_the_settings_ends_with_them_and_what_acl_setuser_has_set_stays(
         (flag, "ACL SETUSER default off", Some("admin p")),
     ] {
         let mut cluster = Cluster::stopped(1, &[]);
-        start(&mut cluster, &[setting]);
+        start(&mut cluster, &setting.split(' ').collect::<Vec<_>>());
         let mut operator = logged_in(&cluster, "a");
         operator.expect(&[("SET a 1", "+OK"), ("ACL SETUSER admin on >p ~* +@all", "+OK")]);
         assert!(operator.ask(command).starts_with('+'));
@@ -436,6 +437,27 @@ fn a_password_of_the_settings_ends_with_them_and_what_acl_setuser_has_set_stays(
         start(&mut cluster, &[]);
         assert!(client(&cluster).ask("GET a").starts_with("-NOAUTH"), "{command}");
         logged_in(&cluster, "a").expect(&[("GET a", "1")]);
+    }
+}
+
+/// Release 0.9.0 kept a removed password like the second start here, and left the same file.
+#[test]
+fn a_password_that_has_outlasted_its_setting_is_data() {
+    let mut cluster = Cluster::stopped(1, &[]);
+    start(&mut cluster, &["--requirepass a"]);
+    logged_in(&cluster, "a").expect(&[("SET a 1", "+OK")]);
+    cluster.kill(0);
+    let mut plain = Command::new(env!("CARGO_BIN_EXE_srvraft"));
+    plain.env_clear().args(["--listen", &cluster.address(0), "--http", "127.0.0.1:0"]);
+    plain.arg("--data-dir").arg(path(&cluster, "raftkv"));
+    cluster.start_command(0, plain);
+    logged_in(&cluster, "a").expect(&[("ACL SETUSER default resetpass >a", "+OK")]);
+    assert!(fs::read_to_string(path(&cluster, "raftkv/passwords")).unwrap().ends_with("\nseen\n"));
+    for _ in 0..2 {
+        cluster.kill(0);
+        start(&mut cluster, &[]);
+        logged_in(&cluster, "a").expect(&[("GET a", "1")]);
+        assert!(client(&cluster).ask("GET a").starts_with("-NOAUTH"));
     }
 }
 

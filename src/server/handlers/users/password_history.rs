@@ -11,7 +11,9 @@
 //! seen
 //! ```
 //!
-//! Version 0.5.0 needs the last line, and lists earlier passwords there.
+//! The last line is `followed` if a single node in the place of a Redis had this setting at its last
+//! start. Otherwise the setting may be long gone, and `ACL SETUSER` may have given its password again.
+//! Version 0.9.0 ignores that line, and 0.5.0 lists earlier passwords there.
 
 use log::warn;
 use raftkv_host::private_files;
@@ -22,12 +24,15 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 const TITLE: &str = "raftkv passwords 1";
+const FOLLOWED: &str = "followed";
 
 #[derive(Debug)]
 pub(crate) struct PasswordHistory {
     path: PathBuf,
     /// The last setting that this node has acted on.
     setting: Vec<PasswordHash>,
+    /// Its passwords end when they leave the settings.
+    is_followed: bool,
     /// The file was read, or this process has tried to write it.
     has_file: bool,
 }
@@ -41,10 +46,15 @@ impl PasswordHistory {
         logged: Option<BTreeSet<PasswordHash>>,
     ) -> Self {
         let text = fs::read_to_string(&path).ok();
-        if let Some(setting) = text.as_deref().filter(|_| has_data).and_then(parse) {
-            return PasswordHistory { path, setting, has_file: true };
+        if let Some((setting, is_followed)) = text.as_deref().filter(|_| has_data).and_then(parse) {
+            return PasswordHistory { path, setting, is_followed, has_file: true };
         }
-        let mut history = PasswordHistory { path, setting: setting.to_vec(), has_file: false };
+        let mut history = PasswordHistory {
+            path,
+            setting: setting.to_vec(),
+            is_followed: false,
+            has_file: false,
+        };
         if let Some(logged) = logged.filter(|_| has_data) {
             history.setting.retain(|hash| logged.contains(hash));
         } else if has_data {
@@ -64,15 +74,23 @@ impl PasswordHistory {
         }
     }
 
-    pub(super) fn note_setting(&mut self, setting: &[PasswordHash]) {
-        if self.has_changed(setting) {
+    pub(super) fn note_setting(&mut self, setting: &[PasswordHash], is_followed: bool) {
+        let is_followed = is_followed && !setting.is_empty();
+        if self.has_changed(setting) || self.is_followed != is_followed {
             self.setting = setting.to_vec();
+            self.is_followed = is_followed;
             self.save();
         }
     }
 
-    pub(super) fn has_in_setting(&self, hash: &PasswordHash) -> bool {
-        self.setting.contains(hash)
+    pub(super) fn stop_following(&mut self) {
+        if std::mem::take(&mut self.is_followed) {
+            self.save();
+        }
+    }
+
+    pub(super) fn ends_with_setting(&self, hash: &PasswordHash) -> bool {
+        self.is_followed && self.setting.contains(hash)
     }
 
     pub(super) fn has_changed(&self, setting: &[PasswordHash]) -> bool {
@@ -104,7 +122,8 @@ impl PasswordHistory {
 
     fn save(&mut self) {
         self.has_file = true;
-        let text = format!("{TITLE}\nsetting{}\nseen\n", words_of(&self.setting));
+        let last = if self.is_followed { FOLLOWED } else { "seen" };
+        let text = format!("{TITLE}\nsetting{}\n{last}\n", words_of(&self.setting));
         // A node that keeps nothing on disk has no directory.
         if let Err(error) = replace_file(&self.path, &text)
             && error.kind() != io::ErrorKind::NotFound
@@ -139,9 +158,10 @@ pub(super) fn parse_hashes(line: &str, label: &str) -> Option<Vec<PasswordHash>>
     line.strip_prefix(label)?.split_whitespace().map(hash).collect()
 }
 
-fn parse(text: &str) -> Option<Vec<PasswordHash>> {
-    let [TITLE, setting, _] = text.lines().collect::<Vec<_>>()[..] else { return None };
-    parse_hashes(setting, "setting")
+/// Returns the setting, and whether it is followed.
+fn parse(text: &str) -> Option<(Vec<PasswordHash>, bool)> {
+    let [TITLE, setting, last] = text.lines().collect::<Vec<_>>()[..] else { return None };
+    Some((parse_hashes(setting, "setting")?, last == FOLLOWED))
 }
 
 fn without(all: &[PasswordHash], others: &[PasswordHash]) -> Vec<PasswordHash> {
@@ -172,8 +192,12 @@ mod tests {
             ["ab", "b", "a", "a"],
             ["", "a", "b", "b"],
         ] {
-            let history =
-                PasswordHistory { path: PathBuf::new(), setting: hashes(before), has_file: true };
+            let history = PasswordHistory {
+                path: PathBuf::new(),
+                setting: hashes(before),
+                is_followed: false,
+                has_file: true,
+            };
             let found = history.wanted(&hashes(setting), &hashes(present));
             assert_eq!(found, hashes(wanted), "{before} to {setting}: {present}");
         }
@@ -183,7 +207,7 @@ mod tests {
     fn version_1_of_the_file_is_read_and_a_cut_one_is_not() {
         let (a, b) = ("61".repeat(32), "62".repeat(32));
         let text = format!("raftkv passwords 1\nsetting #{a}\nseen #{a} #{b}\n");
-        assert_eq!(parse(&text), Some(hashes("a")));
+        assert_eq!(parse(&text), Some((hashes("a"), false)));
         assert_eq!(parse(&text[..40]), None);
     }
 }

@@ -43,6 +43,8 @@ pub struct RequiredPassword {
     stage: Stage,
     /// The passwords of `default` if the settings have all its rules. They include those of the flags.
     declared: Option<Vec<PasswordHash>>,
+    /// The node has started as a single one in the place of a Redis.
+    follows_settings: bool,
     /// How many more attempts to write a changed setting the start waits for.
     awaited_attempts: u8,
 }
@@ -83,20 +85,19 @@ impl RequiredPassword {
 
     fn note_setting(&mut self) {
         let setting = hashes(&self.passwords);
-        self.history.note_setting(
-            self.declared.as_ref().filter(|_| setting.is_empty()).unwrap_or(&setting),
-        );
+        let declared = self.declared.as_ref().filter(|_| self.follows_settings);
+        self.history.note_setting(declared.unwrap_or(&setting), self.follows_settings);
     }
 
     /// Like [`RequiredPassword::change`], for the start of a single node.
-    fn change_at_start(&self, default: &User, replaces_redis: bool) -> Option<Vec<PasswordHash>> {
+    fn change_at_start(&self, default: &User) -> Option<Vec<PasswordHash>> {
         if self.declared.is_some() {
             return None;
         }
         let mut wanted = hashes(&self.passwords);
         if wanted.is_empty() {
             wanted = self.tried.before(default).or(passwords_of(default))?.to_vec();
-            wanted.retain(|hash| !(replaces_redis && self.history.has_in_setting(hash)));
+            wanted.retain(|hash| !self.history.ends_with_setting(hash));
         }
         (passwords_of(default) != Some(&wanted[..])).then_some(wanted)
     }
@@ -145,6 +146,10 @@ impl Access {
             file.forget();
         }
         let declared = config.logins.users.iter().find(|user| user.name == DEFAULT_USER);
+        // The log of a new node has no members yet, and that of a joining one may have only the first.
+        let follows_settings = config.redis.has_its_defaults
+            && config.members.keys().eq([&config.number])
+            && node.raft().membership().members.keys().all(|id| *id == node.raft().id());
         let required = self.required.insert(RequiredPassword {
             passwords: Vec::new(),
             file,
@@ -159,8 +164,12 @@ impl Access {
             users_version: 0,
             stage: Stage::Settled,
             declared: declared.map(|it| it.user.password_hashes().to_vec()),
+            follows_settings,
             awaited_attempts: 0,
         });
+        if !follows_settings {
+            required.history.stop_following();
+        }
         required.begin(config.logins.passwords.clone(), now);
         let setting = hashes(&config.logins.passwords);
         if !setting.is_empty() && required.history.has_changed(&setting) {
@@ -170,22 +179,17 @@ impl Access {
 
     /// Call this after [`Access::require_password`]. `default` is that user at the end of a single
     /// node's log. `None`: the node is no single one, so its settings may be outdated.
-    pub fn restore_password(&mut self, config: &Config, default: Option<&User>, now: Instant) {
+    pub fn restore_password(&mut self, default: Option<&User>, now: Instant) {
         let Some(required) = &mut self.required else { return };
-        let replaces_redis = config.redis.has_its_defaults;
-        required.restored = default.and_then(|it| required.change_at_start(it, replaces_redis));
+        required.restored = default.and_then(|it| required.change_at_start(it));
         if required.restored.is_some() {
             required.stage = Stage::NotBefore(now);
             required.awaited_attempts = START_ATTEMPTS_MAX;
             return;
         }
         required.tried.forget();
-        // A new node has no log yet.
-        let is_single =
-            default.is_some() || (required.declared.is_some() && config.members.len() == 1);
-        if replaces_redis && is_single && required.passwords.is_empty() {
-            // Declared passwords will end with their line. One that has left the settings is data from
-            // now on, if `ACL SETUSER` gives it again.
+        if required.follows_settings {
+            // A password that has left the settings is data from now on.
             required.note_setting();
         }
     }
