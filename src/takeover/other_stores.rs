@@ -6,7 +6,10 @@
 
 use super::{RedisFiles, SAVED_FILES};
 use raftkv_config::{Config, DATA_SUBDIRECTORY};
-use raftkv_wal::{Disk, FileDisk, WalError, holds_log, holds_snapshot};
+use raftkv_wal::{
+    Disk, FileDisk, PASSWORDS_FILE, TRIED_PASSWORD_FILE, WalError, holds_log, holds_snapshot,
+};
+use std::ffi::OsString;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -35,7 +38,10 @@ fn has_unused_data(path: &Path) -> bool {
 #[cold]
 pub(super) fn check_sole_save(config: &Config, files: &RedisFiles) -> Result<(), String> {
     let entries = fs::read_dir(&config.data_dir).into_iter().flatten().flatten();
-    let has_only_list = entries.map(|it| it.file_name()).eq([SAVED_FILES]);
+    // A password that was set after the save has left these files.
+    let is_of_logins = |name: &OsString| name == PASSWORDS_FILE || name == TRIED_PASSWORD_FILE;
+    let has_only_list =
+        entries.map(|it| it.file_name()).filter(|it| !is_of_logins(it)).eq([SAVED_FILES]);
     let is_single = config.members.keys().eq([&config.number]);
     let Some(save) = files.any_existing().filter(|_| has_only_list && !is_single) else {
         return Ok(());

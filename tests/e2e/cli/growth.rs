@@ -33,7 +33,10 @@ fn a_single_node_grows_by_its_own_command_with_a_name_and_peers() {
         cluster.start_command(0, command(&cluster, 0, program, words));
         client_of(&cluster, 0).expect(&[("SET order paid", "+OK")]);
         if words.contains(&"--save") {
-            client_of(&cluster, 0).send_line("SHUTDOWN SAVE");
+            // After a first save, the password leaves files beside the list of saves.
+            let mut operator = client_of(&cluster, 0);
+            operator.expect(&[("SAVE", "+OK"), ("CONFIG SET requirepass secret", "+OK")]);
+            operator.send_line("SHUTDOWN SAVE");
             assert!(cluster.await_exit(0).success());
             let mut too_early = command(&cluster, 0, program, words);
             too_early.env("RAFTKV_NAME", "raft-0").env("RAFTKV_PEERS", &peers);
