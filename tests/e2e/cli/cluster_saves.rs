@@ -2,19 +2,26 @@
 //! it copies the files of `raft-0`.
 
 use super::redis_settings::{client_of, redis_server};
+use super::small_disks::unshare;
 use crate::support::processes::forger::{Forger, member};
-use crate::support::processes::{Cluster, await_condition, cltraft_exits};
+use crate::support::processes::{Cluster, await_condition, cltraft_exits, run, skip_outside_ci};
 use raftkv_protocol::binary::hello::HelloReply;
 use raftkv_protocol::binary::message::{Message, Query};
 use std::fs;
+use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const ALL: [usize; 3] = [0, 1, 2];
 
 fn start(cluster: &mut Cluster, node: usize) {
+    let command = redis_server(cluster, node, &[]);
+    start_as(cluster, node, command);
+}
+
+fn start_as(cluster: &mut Cluster, node: usize, mut command: Command) {
     let peers = ALL.map(|it| format!("raft-{it}={}", cluster.address(it))).join(",");
     // A slow machine must not make a member late for a survey.
-    let mut command = redis_server(cluster, node, &["--save", "", "--election", "3s"]);
+    command.args(["--save", "", "--election", "3s"]);
     command.env("RAFTKV_NAME", format!("raft-{node}")).env("RAFTKV_PEERS", peers);
     cluster.start_command(node, command);
 }
@@ -85,6 +92,11 @@ fn a_save_is_reported_once_all_members_have_it() {
     await_condition("the rewrite", || field(&cluster, 1, "aof_rewrite_in_progress") == "0");
     assert!(has(&cluster, 0, "appendonlydir/appendonly.aof.1.base.rdb", "third"));
 
+    assert_eq!(ask(&cluster, 1, "CONFIG SET appendonly yes"), "+OK");
+    await_condition("the first base", || field(&cluster, 1, "aof_rewrite_in_progress") == "0");
+    client_of(&cluster, 1).pipeline(&["BGREWRITEAOF", "CONFIG SET appendonly no"]);
+    await_condition("a dropped rewrite", || field(&cluster, 2, "aof_rewrite_in_progress") == "0");
+
     let obstacle = cluster.data_dir(0).join("temp-raftkv-dump.rdb.tmp");
     fs::create_dir(&obstacle).unwrap();
     let before = begin_job(&cluster, "fourth");
@@ -134,6 +146,31 @@ fn a_save_fails_without_a_member_which_saves_when_it_returns() {
         assert!(has(&cluster, 0, "dump.rdb", value));
         assert_eq!(await_end(&cluster, 2), "ok");
     }
+}
+
+#[test]
+#[ignore = "needs unshare with user namespaces"]
+fn a_save_does_not_wait_for_a_member_whose_disk_is_full() {
+    if run(&mut unshare("true")).0 != Some(0) {
+        return skip_outside_ci("no mount namespace can be made");
+    }
+    let mut cluster = Cluster::stopped(3, &[]);
+    fs::create_dir_all(cluster.data_dir(2)).unwrap();
+    let mut small = unshare(
+        "mount -t tmpfs -o size=12m tmpfs \"$2\" && exec \"$0\" /dev/null --bind 127.0.0.1 \"$@\"",
+    );
+    small.arg(env!("CARGO_BIN_EXE_srvraft")).arg("--dir").arg(cluster.data_dir(2));
+    small.args(["--port", &cluster.port(2)]);
+    start_as(&mut cluster, 2, small);
+    [0, 1].into_iter().for_each(|node| start(&mut cluster, node));
+    await_condition("a save", || ask(&cluster, 0, "SAVE") == "+OK");
+    cltraft_exits(&cluster, &["transfer", "raft-0"], 0);
+    let (mut client, page) = (client_of(&cluster, 0), "p".repeat(50_000));
+    for number in 0..400 {
+        assert_eq!(client.ask(&format!("SET page:{number} {page}")), "+OK");
+    }
+    assert!(client.ask("SAVE").starts_with("-ERR the save is not done at raft-2:"));
+    assert_eq!(await_end(&cluster, 1), "err");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use super::redis_settings::{client, path};
 use crate::support::processes::{Cluster, run, skip_outside_ci};
 use std::process::Command;
 
-fn unshare(script: &str) -> Command {
+pub(super) fn unshare(script: &str) -> Command {
     let mut command = Command::new("unshare");
     command.args(["--map-root-user", "--mount", "sh", "-c", script]);
     command

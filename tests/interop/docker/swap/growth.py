@@ -42,7 +42,8 @@ def go_back(project: Project, single_service: str) -> None:
     await_condition("three voters", lambda: has_three_voters(project))
     first = f"{CLIENT} -h raft-0"
     await_condition("the first node to serve", lambda: project.shell("app", f"{first} get from || true") == "redis")
-    check("the node with Redis's volume saves", project.shell("app", f"{first} save"), "OK")
+    # A save also needs the link to the other follower.
+    await_condition("a save at all nodes", lambda: project.shell("app", f"{first} save || true") == "OK")
     [remove] = re.findall(r"docker compose ([^`\n]*)", GUIDE.read_text().split("## Go back to Redis")[1])
     project.compose(*shlex.split(remove))
     project.write("compose.yaml", single_service)

@@ -125,8 +125,8 @@ impl SharedSaves {
         let is_confirmed = |id| id == node.raft().id() || confirmed.contains(&id);
         let names = self.names(node, &|it| !it.is_present || !is_confirmed(it.id))?;
         Some(format!(
-            "ERR the save is not done at {names}: not reached, starting, or of an older release. The \
-             other nodes save"
+            "ERR the save is not done at {names}: not reached, not serving, or of an older release. \
+             The other nodes save"
         ))
     }
 
@@ -218,11 +218,17 @@ impl Saves {
         {
             shared.ended = shared.ended.max(save.remove());
         }
+        if !shared.unfinished.is_empty() && files.in_progress() == FileKinds::default() {
+            // `CONFIG SET appendonly no` has dropped the save, so the order is due again.
+            shared.unfinished.clear();
+            shared.begun = shared.ended;
+        }
         Some(MemberSaves {
             ended: shared.ended,
             last_at_s: files.last_at_s,
             has_saved: files.count > 0,
-            is_ready,
+            // A node with a full disk never gets the entries that its save waits for.
+            is_ready: is_ready && !node.is_stalled() && !node.raft().is_damaged(),
             has_changes: !is_ready || files.rdb.changes(node) > 0,
             has_rdb_failed: files.rdb.error.is_some(),
             has_aof_failed: files.aof.error.is_some(),
