@@ -397,9 +397,10 @@ fn a_dry_run_names_the_settings_that_stay_behind() {
 #[test]
 #[ignore = "needs redis-server and valkey-server"]
 fn a_dry_run_without_a_cluster_names_what_would_stop_a_takeover() {
-    for source in [Valkey::start(), Valkey::start_redis()] {
+    let cluster = Cluster::stopped(1, &[]);
+    for program in ["valkey-server", "redis-server"] {
+        let source = start_in(&cluster, program, program, "--repl-diskless-sync-delay 0");
         let mut redis = Resp::over(source.connect());
-        succeed(&mut redis, "CONFIG SET repl-diskless-sync-delay 0");
         succeed(&mut redis, "SET a 1");
         let check = |status, parts: &[&str]| {
             for more in [&[][..], &["--follow"]] {
