@@ -28,8 +28,14 @@ impl<D: Disk> Server<D> {
         if let Some(files) = &mut self.handlers.redis.saves.files {
             let wal = self.replica.wal();
             let snapshot = wal.snapshots().last().map_or(0, |it| it.position.index);
-            let newest = NewestFiles { segment: wal.active_segment(), snapshot };
-            files.note_newest(newest, self.replica.node());
+            let node = self.replica.node();
+            let newest = NewestFiles {
+                segment: wal.active_segment(),
+                snapshot,
+                users: node.machine().users().version(),
+                members: node.raft().membership().members.len() as u64,
+            };
+            files.note_newest(newest, node);
             files.go_on(self.replica.inputs(), now);
             files.append(&self.replica, self.replica.node(), now);
             if files.lacks_space() && !self.replica.free_space().map_err(ServerError::Wal)? {

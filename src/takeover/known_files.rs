@@ -19,12 +19,12 @@
 //! A save lists each file before the file gets its name, and forgets the former one afterwards. So the
 //! list has whichever of the two a crash leaves.
 
-use super::journal::MARK;
+use super::journal::is_part_of_mark;
 use super::stamp::{stamp_at, stamp_of};
 use super::{RECEIPT_FILE, Syncs};
 use raftkv_host::aio::SyncKind;
 use raftkv_host::private_files;
-use std::fs;
+use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -138,7 +138,8 @@ impl KnownFiles {
     /// Whether the node has left this file. Any other file is a restore.
     pub fn has(&self, path: &Path, hash: u64) -> bool {
         // The node adds the mark to its increment between saves.
-        if hash == xxh3_64(MARK) && self.is_replaced(path) {
+        let is_own_increment = |it: &KnownFile| it.is_own && it.name.ends_with(".incr.aof");
+        if self.named(path).any(is_own_increment) && is_part_of_mark(hash) {
             return true;
         }
         // See `saving::retire_originals`.
@@ -175,6 +176,11 @@ impl KnownFiles {
         }
         if self.files == before && !self.is_copy {
             return Ok(());
+        }
+        // Whoever has brought the files may not have synced them, and a power cut would then make them
+        // look replaced. A read-only mount may refuse this.
+        for path in found.iter().flat_map(|(path, _)| path.ancestors().take(3)) {
+            let _ = File::open(path).and_then(|file| file.sync_all());
         }
         let mut syncs = Syncs::default();
         self.write_next(&[], data_dir, &mut syncs)?;

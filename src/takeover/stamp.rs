@@ -31,14 +31,14 @@ pub(super) fn stamp_at(path: &Path) -> Option<u64> {
     stamp_of(&File::open(path).ok()?).ok()
 }
 
-/// Returns the stamp of a complete file. The file keeps it too, if it can have extended attributes.
+/// Returns the stamp that the file has now. The file keeps it too, if it can have extended attributes.
 pub(super) fn attach_stamp(file: &File) -> io::Result<u64> {
     let stamp = stamp_of(file)?;
     let _ = fsetxattr(file, ATTRIBUTE, &stamp.to_be_bytes(), XattrFlags::empty());
     Ok(stamp)
 }
 
-/// Whether a node has saved this very file. That needs no list, which may have been replaced.
+/// Whether a node has written this very file. That needs no list, which may have been replaced.
 pub fn is_untouched(path: &Path) -> bool {
     let mut attached = [0; 8];
     getxattr(path, ATTRIBUTE, &mut attached).is_ok()

@@ -25,6 +25,8 @@ pub(crate) struct NewDirectory {
     name: String,
     /// The cluster begins after this index.
     earlier_index: Index,
+    /// Of the node that it succeeds.
+    earlier_membership: Membership,
 }
 
 impl NewDirectory {
@@ -47,13 +49,19 @@ impl NewDirectory {
             id: node_id(number, incarnation),
             name: name.to_owned(),
             earlier_index: 0,
+            earlier_membership: Membership::default(),
         }))
     }
 
     /// The cluster gets the users of the node in `earlier`, whose log has reached `index`. The files
-    /// beside them say which passwords and users the settings have made.
-    pub fn succeed(&mut self, earlier: &Path, index: Index) -> Result<(), CliError> {
-        self.earlier_index = index;
+    /// beside them say which passwords and users the settings have made. A level that is held stays.
+    pub fn succeed(
+        &mut self,
+        earlier: &Path,
+        index: Index,
+        membership: Membership,
+    ) -> Result<(), CliError> {
+        (self.earlier_index, self.earlier_membership) = (index, membership);
         for name in [PASSWORDS_FILE, TRIED_PASSWORD_FILE, DECLARED_USERS_FILE, COMMITTED_USERS_FILE]
         {
             let path = earlier.join(name);
@@ -74,15 +82,20 @@ impl NewDirectory {
     /// The cluster exists once its snapshot has its name. After a crash before that, the directory
     /// counts as empty.
     pub fn begin_cluster(self, machine: &mut Machine, address: &str) -> Result<(), CliError> {
-        let NewDirectory { path, mut wal, id, name, earlier_index } = self;
+        let NewDirectory { path, mut wal, id, name, earlier_index, earlier_membership } = self;
         let member = Member { name, address: address.to_owned(), is_voter: true };
-        let membership = Membership {
+        let mut membership = Membership {
             cluster_id: fastrand::u64(1..),
             members: BTreeMap::from([(id, member)]),
             // What the state counts depends on it.
             level: machine.membership().level,
             ..Membership::default()
         };
+        if earlier_membership.is_level_held() {
+            // The hold is a mark among the removed nodes.
+            membership.removed = earlier_membership.removed;
+            membership.level = earlier_membership.level;
+        }
         let index = (machine.applied_revision() + INDEX_JUMP).max(earlier_index + 1);
         let position = Position { index, term: FOUNDING_TERM };
         machine.forget_import();

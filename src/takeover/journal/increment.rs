@@ -6,7 +6,8 @@
 
 use crate::{KnownFiles, RedisFiles};
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -18,6 +19,13 @@ pub fn is_marked(files: &RedisFiles) -> bool {
         && fs::read(path).is_ok_and(|bytes| bytes == MARK)
 }
 
+/// Whether an increment with this hash has the mark, or what a power cut leaves of it. The mark gets no
+/// sync, because the log has the writes.
+pub(crate) fn is_part_of_mark(hash: u64) -> bool {
+    let zeros = [0; MARK.len()];
+    (0..=MARK.len()).any(|end| hash == xxh3_64(&MARK[..end]) || hash == xxh3_64(&zeros[..end]))
+}
+
 /// Whether a save of this node has written the manifest. The node adds nothing to other files.
 pub(super) fn has_own_manifest(files: &RedisFiles, data_dir: &Path) -> io::Result<bool> {
     let (known, path) = (KnownFiles::read(data_dir)?.unwrap_or_default(), files.manifest());
@@ -25,9 +33,10 @@ pub(super) fn has_own_manifest(files: &RedisFiles, data_dir: &Path) -> io::Resul
 }
 
 pub(super) fn mark(files: &RedisFiles) -> io::Result<()> {
-    let mut file = File::options().append(true).open(files.increment())?;
-    if file.metadata()?.len() > 0 {
+    let path = files.increment();
+    let file = File::options().write(true).open(&path)?;
+    if file.metadata()?.len() > MARK.len() as u64 || !is_part_of_mark(xxh3_64(&fs::read(path)?)) {
         return Err(io::Error::other("somebody else has written to the increment"));
     }
-    file.write_all(MARK)
+    file.write_all_at(MARK, 0)
 }

@@ -19,8 +19,8 @@ mod tests;
 mod writer;
 
 pub use format::{JournalReader, JournalRecord};
-pub(crate) use increment::MARK;
 pub use increment::is_marked;
+pub(crate) use increment::{MARK, is_part_of_mark};
 pub use synced::is_earlier_journal;
 
 pub use applied::JournalSource;
@@ -259,7 +259,9 @@ impl Journal {
         let Some(result) = writer.syncs.poll() else { return Ok(()) };
         result?;
         if let Some(index) = self.syncing.take() {
-            synced::note(index, place.data_dir)?;
+            // A power cut may leave this note beside the next journal.
+            let sealed = self.next.as_ref().and(self.next_sealed_at);
+            synced::note(index.min(sealed.unwrap_or(index)), place.data_dir)?;
         }
         if writer.has_much_unsynced() || (writer.has_unsynced() && now >= self.sync_at) {
             (self.syncing, self.sync_at) = (Some(writer.last_index), now + SYNC_INTERVAL);

@@ -3,6 +3,7 @@
 use super::JournalSource;
 use super::format::{self, TITLE};
 use crate::Syncs;
+use crate::stamp::attach_stamp;
 use raftkv_host::aio::SyncKind;
 use raftkv_raft::Index;
 use raftkv_wal::SnapshotFile;
@@ -125,7 +126,8 @@ impl Writer {
         (&*self.file).write_all(bytes)?;
         self.bytes += count;
         self.unsynced_bytes += count;
-        Ok(())
+        // This tells the next start that no backup has brought the file.
+        attach_stamp(&self.file).map(drop)
     }
 
     pub fn has_unsynced(&self) -> bool {

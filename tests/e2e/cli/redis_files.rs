@@ -427,7 +427,7 @@ fn the_single_file_of_redis_6_becomes_a_directory() {
 }
 
 /// Writes, and waits until a copy of the append-only files would have that.
-fn append(dir: &RedisDir, client: &mut Resp, value: &str) {
+pub(super) fn append(dir: &RedisDir, client: &mut Resp, value: &str) {
     client.expect(&[(&format!("SET a {value}"), "+OK")]);
     await_condition(value, || {
         has(dir, JOURNAL, value) && (has(dir, INCREMENT, "only-raftkv") || has(dir, BASE, value))

@@ -1,6 +1,7 @@
 //! Rebuilds the state from the journal among the append-only files of a node (`takeover/journal/`).
 
 use super::receipt::{cannot, hash_of};
+use super::source::has_own_form;
 use crate::backup::history;
 use raftkv_kv::{HistoryLimits, Loader, Machine, Users};
 use raftkv_node::check_data_fit;
@@ -8,10 +9,14 @@ use raftkv_takeover::{
     COMMENT_START, JournalReader, JournalRecord, RedisFiles, comment_on_base, is_marked,
 };
 use std::io;
+use std::path::Path;
 
 /// Whether the journal has the data of a node's append-only files. Fails if the base may be meant too:
 /// somebody has put it there, or the directory was copied during a save.
-pub(super) fn has_data(files: &RedisFiles) -> Result<bool, String> {
+pub(super) fn has_data(files: &RedisFiles, source: &Path) -> Result<bool, String> {
+    if source != files.manifest() || !has_own_form(files) {
+        return Ok(false);
+    }
     let (path, base) = (files.journal(), files.part("1.base.rdb"));
     let manifest = std::fs::read_to_string(files.manifest()).unwrap_or_default();
     let is_base_whole = files.increment().metadata().is_ok_and(|it| it.len() == 0);

@@ -87,7 +87,7 @@ fn replace_store(plan: &TakeoverPlan, restore: Restore) -> Result<(), CliError> 
         receipt.write(&next).map_err(CliError::Input)?;
         let directory = NewDirectory::open(disk, &plan.cluster, &plan.name)?;
         let mut directory = directory.expect("the directory was just made");
-        directory.succeed(data_dir, own.revision)?;
+        directory.succeed(data_dir, own.revision, own.membership)?;
         directory.begin_cluster(&mut machine, &plan.address).map(|()| machine)
     };
     let machine = build().inspect_err(|_| {
@@ -104,9 +104,7 @@ fn load(plan: &TakeoverPlan, source: &Path) -> Result<(Machine, Receipt), String
     let (files, name) = (&plan.files, source.display());
     complain(&format!("taking over Redis's data from {name}"));
     let receipt = Receipt::of(files)?;
-    let has_journal =
-        source == files.manifest() && source::has_own_form(files) && journal::has_data(files)?;
-    let machine = if has_journal {
+    let machine = if journal::has_data(files, source)? {
         journal::read_state(files, plan.memory_limit_bytes)?
     } else {
         read_state(source, plan)?

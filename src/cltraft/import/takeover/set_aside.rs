@@ -65,7 +65,11 @@ pub(super) fn exchange(data_dir: &Path) -> Result<(), String> {
     let numbers = replaced_numbers(data_dir);
     let kept = replaced_directory(data_dir, numbers.last().map_or(1, |last| last + 1));
     rename(data_dir, &kept)?;
-    complain(&format!("warning: the node's earlier data are now in {}", kept.display()));
+    let (dir, kept) = (data_dir.display(), kept.display());
+    complain(&format!(
+        "warning: the node's earlier data are now in {kept}. To go back to them, stop the node, move \
+         {dir} and Redis's files away, and run: mv {kept} {dir}"
+    ));
     rename(&next_directory(data_dir), data_dir)?;
     for number in numbers.into_iter().rev().skip(REPLACED_DIRECTORIES_MAX - 1) {
         let oldest = replaced_directory(data_dir, number);

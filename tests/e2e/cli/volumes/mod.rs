@@ -2,8 +2,9 @@
 
 mod operators;
 
-use super::redis_files::{shell, stop};
+use super::redis_files::{BASE, INCREMENT, JOURNAL, append, has, shell, stop};
 use super::takeover::{APPEND_ONLY, RedisDir, rdb};
+use crate::support::processes::{Cluster, await_condition, cltraft_exits};
 use crate::support::resp::Resp;
 use std::fs;
 
@@ -137,16 +138,120 @@ fn the_users_outlast_a_restore_and_a_crash_within_it() {
 
 #[test]
 fn a_node_whose_users_are_lost_replaces_nothing() {
+    for has_later_segments in [true, false] {
+        let mut dir = RedisDir::with("unrelated", "");
+        dir.serve(&SMALL_SEGMENTS).expect(&[("ACL SETUSER app", "+OK"), ("SET a backup", "+OK")]);
+        stop(&mut dir);
+        shell(&dir.path, "tar -cf ../backup.tar .");
+        let mut client = dir.serve(&SMALL_SEGMENTS);
+        client.expect(&[("ACL SETUSER default >secret", "+OK"), ("AUTH secret", "+OK")]);
+        if has_later_segments {
+            fill_segments(&mut client);
+        }
+        stop(&mut dir);
+        shell(&dir.path, "tar -xf ../backup.tar");
+        dir.refuses(&SMALL_SEGMENTS, "the last change of its users is lost");
+        assert!(dir.cluster.log(0).contains("That drops the node's users"));
+    }
+}
+
+#[test]
+fn a_member_whose_log_has_lost_the_growth_founds_no_second_cluster() {
     let mut dir = RedisDir::with("unrelated", "");
-    dir.serve(&SMALL_SEGMENTS).expect(&[("SET a backup", "+OK")]);
+    dir.cluster = Cluster::with_joiners(2, 1, &[]);
+    dir.path = dir.cluster.data_dir(0);
+    dir.write("unrelated", "");
+    dir.serve(&SMALL_SEGMENTS).expect(&[("SET a saved", "+OK")]);
     stop(&mut dir);
     shell(&dir.path, "tar -cf ../backup.tar .");
-    let mut client = dir.serve(&SMALL_SEGMENTS);
-    client.expect(&[("ACL SETUSER default >secret", "+OK"), ("AUTH secret", "+OK")]);
-    fill_segments(&mut client);
+    fill_segments(&mut dir.serve(&SMALL_SEGMENTS));
+    dir.cluster.start_node(1);
+    dir.cluster.await_voters(&[0, 1]);
+    (0..2).for_each(|node| dir.cluster.kill(node));
+    shell(&dir.path, "cp -a . ../copy; rm ../copy/raftkv/wal-*2.log; tar -xf ../backup.tar");
+    dir.refuses(&SMALL_SEGMENTS, "has been a member of a cluster");
+    shell(&dir.path, "rm -r *; mv ../copy/* .");
+    dir.refuses(&SMALL_SEGMENTS, "has been a member of a cluster");
+    shell(&dir.path, "rm raftkv/newest*");
+    dir.refuses(&SMALL_SEGMENTS, "may have changed its users or members");
+}
+
+#[test]
+fn what_a_power_cut_leaves_of_the_mark_is_no_restore() {
+    let mut dir = RedisDir::with("unrelated", "");
+    let mut client = dir.serve(&APPEND_ONLY);
+    client.expect(&[("SET a saved", "+OK"), ("SAVE", "+OK")]);
+    for sizes in ["0", "20", "0 50"] {
+        let value = format!("before-{}", sizes.replace(' ', "-"));
+        append(&dir, &mut client, &value);
+        dir.cluster.kill(0);
+        shell(&dir.path, &format!("for size in {sizes}; do truncate -s $size {INCREMENT}; done"));
+        client = dir.serve(&APPEND_ONLY);
+        client.expect(&[("GET a", &value)]);
+        await_condition("the mark", || has(&dir, INCREMENT, "the-latest-changes"));
+    }
+}
+
+#[test]
+fn a_save_that_was_touched_before_the_last_write_proves_no_restore() {
+    for job in ["touch dump.rdb", "gzip dump.rdb; gunzip dump.rdb.gz"] {
+        let mut dir = RedisDir::with("unrelated", "");
+        let mut client = dir.serve(&[]);
+        client.expect(&[("SET a saved", "+OK"), ("SAVE", "+OK")]);
+        // The times of files advance in steps of up to 10 ms.
+        shell(&dir.path, &format!("sleep 0.02; {job}; sleep 0.02"));
+        client.expect(&[("SET a later", "+OK")]);
+        dir.refuses(&[], "the node may have had writes since");
+        fs::remove_file(dir.path.join("dump.rdb")).unwrap();
+        dir.serve(&[]).expect(&[("GET a", "later")]);
+    }
+}
+
+#[test]
+fn a_backup_without_its_journal_does_not_load_the_nodes_own() {
+    let mut dir = RedisDir::with("unrelated", "");
+    let mut client = dir.serve(&APPEND_ONLY);
+    client.expect(&[("SET a saved", "+OK"), ("SAVE", "+OK")]);
+    append(&dir, &mut client, "backup");
+    shell(&dir.path, "cp -r appendonlydir copy; mv copy/*.raftkv journal");
+    append(&dir, &mut client, "mistake");
+    // A further turn, so that the kill does not fall within the append.
+    client.expect(&[("PING", "+PONG")]);
     dir.cluster.kill(0);
-    shell(&dir.path, "tar -xf ../backup.tar");
-    dir.refuses(&SMALL_SEGMENTS, "the last change of its users is lost");
+    shell(&dir.path, "cp copy/* appendonlydir");
+    dir.refuses(&APPEND_ONLY, "is still the node's own");
+    shell(&dir.path, &format!("cp journal {JOURNAL}"));
+    dir.serve(&APPEND_ONLY).expect(&[("GET a", "backup")]);
+}
+
+#[test]
+fn a_file_that_the_manifest_does_not_list_is_no_restore() {
+    let mut dir = RedisDir::with("unrelated", "");
+    dir.serve(&APPEND_ONLY).expect(&[("SET a 1", "+OK"), ("SAVE", "+OK"), ("SET a 2", "+OK")]);
+    dir.cluster.kill(0);
+    for stray in ["appendonlydir/appendonly.aof.backup.rdb", "appendonly.aof"] {
+        shell(&dir.path, &format!("cp {BASE} {stray}"));
+    }
+    dir.serve(&APPEND_ONLY).expect(&[("GET a", "2")]);
+    assert!(directories(&dir).is_empty());
+}
+
+#[test]
+fn a_held_level_outlasts_a_restore() {
+    let mut dir = RedisDir::with("unrelated", "");
+    dir.serve(&[]).expect(&[("SET a own", "+OK")]);
+    let floor = raftkv_kv::FLOOR_LEVEL.to_string();
+    cltraft_exits(&dir.cluster, &["member", "level", &floor], 0);
+    stop(&mut dir);
+    dir.write("dump.rdb", rdb(&[("a", "backup")]));
+    for count in [":1", ":2"] {
+        let mut client = dir.serve(&[]);
+        client.expect(&[("GET a", "backup"), ("INCR n", count)]);
+        let info = client.ask("INFO everything");
+        for field in ["feature_level", "feature_level_agreed"] {
+            assert!(info.contains(&format!("{field}:{floor}")), "{info}");
+        }
+    }
 }
 
 #[test]

@@ -61,6 +61,11 @@ fn append_only_files(directory: &Path) -> Vec<PathBuf> {
     if found.is_empty() { entries(directory, ".aof") } else { found }
 }
 
+/// The files that a manifest names.
+pub(in crate::import) fn listed_parts(manifest: &Path) -> Result<Vec<PathBuf>, String> {
+    Manifest::read(manifest).map(|it| it.parts)
+}
+
 pub(super) fn locate(path: &Path) -> Result<Located, String> {
     if path.is_dir() {
         return locate_file(&choose_in(path)?);

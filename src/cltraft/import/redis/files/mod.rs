@@ -12,6 +12,7 @@ mod replay;
 mod scripts;
 mod state;
 
+pub(in crate::import) use manifest::listed_parts;
 pub(in crate::import) use state::read_state;
 
 use super::super::Target;
