@@ -313,6 +313,8 @@ impl<D: Disk> Server<D> {
             self.lose_peer(before);
         }
         self.ask_for_clock(peer.id, now);
+        // The first message of Raft may be enough for a restarted node to serve.
+        self.tell_of_pause(peer.id, now);
         self.replica.inputs().peer_connected(peer);
     }
 
