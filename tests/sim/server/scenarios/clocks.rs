@@ -315,3 +315,24 @@ fn a_start_with_a_clock_that_is_ahead_leaves_older_keys_their_dates() {
     assert_near(client, "TTL old", 7295, 5);
     assert_near(client, "TTL lock", 58, 2);
 }
+
+/// Promise: Lease reads are linearizable, within the allowed drift of clocks.
+#[test]
+fn a_leader_that_was_frozen_and_has_not_heard_of_its_successor_answers_no_read_from_its_lease() {
+    let cluster = Cluster::start(3, &["--lease-reads", "on"]);
+    let old = cluster.await_voters(&[0, 1, 2]);
+    let others = [(old + 1) % 3, (old + 2) % 3];
+    let mut reader = Resp::connect(&cluster, old);
+    reader.expect(&[("SET k 1", "+OK"), ("GET k", "1")]);
+    sleep(SECOND);
+    cluster.pause(old);
+    others.iter().for_each(|other| cluster.delay_link(*other, old, 60 * SECOND));
+    let new = cluster.await_leader_among(&others);
+    Resp::connect(&cluster, new).expect(&[("SET k 2", "+OK")]);
+    reader.send_line("GET k");
+    // The read arrives before the first turn.
+    sleep(SECOND);
+    cluster.resume(old);
+    let reply = reader.hear();
+    assert!(reply.starts_with('-'), "{reply}");
+}
