@@ -129,7 +129,9 @@ fn recover_folder(request: &RecoverRequest) -> Result<recover::RecoveryReport, R
     let (disk, _) = TimedDisk::new(NodeDisk::Folder(FileDisk::open_existing(&request.data_dir)?));
     let ask: asking::Ask<'_> =
         &|address, hello| asking::over_tcp(&request.resolver, address, hello);
-    recover::recover(disk, request, fastrand::u64(1..), ask)
+    let report = recover::recover(disk, request, fastrand::u64(1..), ask)?;
+    raftkv_takeover::NewestFiles::forget(&request.data_dir);
+    Ok(report)
 }
 
 /// The node runs, and may be the only one that reaches its folder.

@@ -85,6 +85,15 @@ impl NewestFiles {
         witnesses(data_dir).chain(Note::read(data_dir)).map(|it| it.files).collect()
     }
 
+    /// After `srvraft recover`, the members of the note are no longer those of the node.
+    #[cold]
+    pub fn forget(data_dir: &Path) {
+        for note in witnesses(data_dir).chain(Note::read(data_dir)) {
+            // A note that stays only makes a start exit, and say what to remove.
+            let _ = fs::remove_file(note.path);
+        }
+    }
+
     #[cold]
     pub fn note(self, data_dir: &Path) -> io::Result<()> {
         let NewestFiles { segment, snapshot, users, members } = self;
@@ -109,7 +118,7 @@ impl NoteOrigin {
     }
 
     fn read(data_dir: &Path) -> Option<Self> {
-        let Note { path, files: NewestFiles { segment, snapshot, .. }, identity } =
+        let Note { path, files: NewestFiles { segment, snapshot, users, members }, identity } =
             Note::read(data_dir)?;
         if identity_of(&File::open(path).ok()?).ok()? == identity {
             return Some(NoteOrigin::Original);
@@ -118,6 +127,8 @@ impl NoteOrigin {
         let is_later = |Note { files, .. }| {
             files.segment > segment
                 || files.snapshot > snapshot
+                || files.users > users
+                || files.members > members
                 || (!has_witness && (files.segment, files.snapshot) == (segment, snapshot))
         };
         let has_later = witnesses(data_dir).any(is_later);

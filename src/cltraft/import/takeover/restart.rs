@@ -174,9 +174,16 @@ fn log_files(data_dir: &Path) -> impl Iterator<Item = (String, fs::DirEntry)> {
 
 /// Whether the node has written to its log since anything last happened to this file.
 fn precedes_last_write(path: &Path, data_dir: &Path) -> bool {
-    let Ok(file) = path.metadata() else { return false };
-    let mut logs = log_files(data_dir).filter_map(|(_, entry)| entry.metadata().ok());
-    logs.any(|log| (file.ctime(), file.ctime_nsec()) < (log.mtime(), log.mtime_nsec()))
+    let modified = |it: &fs::Metadata| (it.mtime(), it.mtime_nsec());
+    let changed = |it: &fs::Metadata| (it.ctime(), it.ctime_nsec());
+    let logs = log_files(data_dir).filter_map(|(_, entry)| entry.metadata().ok());
+    let (Ok(file), Some(log)) = (path.metadata(), logs.max_by_key(modified)) else { return false };
+    // A `chown -R` hides when the file was last renamed. It shows at a file that the node never changes.
+    let identity = data_dir.join("identity").metadata();
+    let is_chowned = identity.is_ok_and(|it| changed(&it) > modified(&log));
+    let is_older = || file.created().is_ok_and(|born| log.modified().is_ok_and(|it| born < it));
+    changed(&file) < modified(&log)
+        || (is_chowned && modified(&file) < modified(&log) && is_older())
 }
 
 /// Whether the notes tell of the whole log, including any part that is lost.
@@ -204,7 +211,7 @@ fn sign_in(data_dir: &Path, known: &KnownFiles) -> Option<Sign> {
         (Ok(Salvage { is_whole: false, .. }) | Err(_), _) => Some(Sign::IncompleteCopy),
         (Ok(Salvage { has_gap: true, .. }), NoteOrigin::Missing) => Some(Sign::CopyWithGap),
         // The backup has overwritten the later entries, and left no other trace of them.
-        (Ok(Salvage { history, .. }), NoteOrigin::Copy)
+        (Ok(Salvage { history, .. }), NoteOrigin::Copy | NoteOrigin::Original)
             if noted.iter().any(|it| it.users > history.last_index || it.members > 1) =>
         {
             Some(Sign::CopiedOverLaterFiles)
@@ -231,7 +238,7 @@ fn prove(
         return Err(format!(
             "{cause}, and the node has been a member of a cluster. To join it again, move {dir} and \
              Redis's files away, and name its peers. If the others have left, remove \
-             {dir}/{NEWEST_FILE}-*. If they are lost, move only {dir} away, which drops the node's users"
+             {dir}/{NEWEST_FILE}*. If they are lost, move only {dir} away, which drops the node's users"
         ));
     }
     let refusal = |why: &str| {

@@ -156,6 +156,22 @@ fn a_node_whose_users_are_lost_replaces_nothing() {
 }
 
 #[test]
+fn a_backup_without_files_of_redis_or_without_a_note_opens_no_node() {
+    for (last, excluded) in [("PING", "none"), ("SAVE", "newest*")] {
+        let mut dir = RedisDir::with("unrelated", "");
+        let mut client = dir.serve(&[]);
+        client.expect(&[("SET a backup", "+OK")]);
+        assert!(client.ask(last).starts_with('+'));
+        dir.cluster.kill(0);
+        shell(&dir.path, &format!("tar --exclude '{excluded}' -cf ../backup.tar ."));
+        dir.serve(&[]).expect(&[("ACL SETUSER default >secret", "+OK"), ("AUTH secret", "+OK")]);
+        dir.cluster.kill(0);
+        shell(&dir.path, "tar -xf ../backup.tar");
+        dir.refuses(&[], "That drops the node's users");
+    }
+}
+
+#[test]
 fn a_member_whose_log_has_lost_the_growth_founds_no_second_cluster() {
     let mut dir = RedisDir::with("unrelated", "");
     dir.cluster = Cluster::with_joiners(2, 1, &[]);
@@ -201,6 +217,8 @@ fn a_save_that_was_touched_before_the_last_write_proves_no_restore() {
         // The times of files advance in steps of up to 10 ms.
         shell(&dir.path, &format!("sleep 0.02; {job}; sleep 0.02"));
         client.expect(&[("SET a later", "+OK")]);
+        dir.refuses(&[], "the node may have had writes since");
+        shell(&dir.path, "sleep 0.02; chown -R $(id -u) .");
         dir.refuses(&[], "the node may have had writes since");
         fs::remove_file(dir.path.join("dump.rdb")).unwrap();
         dir.serve(&[]).expect(&[("GET a", "later")]);
