@@ -398,8 +398,9 @@ fn a_dry_run_names_the_settings_that_stay_behind() {
 #[ignore = "needs redis-server and valkey-server"]
 fn a_dry_run_without_a_cluster_names_what_would_stop_a_takeover() {
     let cluster = Cluster::stopped(1, &[]);
-    for program in ["valkey-server", "redis-server"] {
-        let source = start_in(&cluster, program, program, "--repl-diskless-sync-delay 0");
+    for (variable, name) in [("VALKEY_SERVER", "valkey-server"), ("REDIS_SERVER", "redis-server")] {
+        let program = std::env::var(variable).unwrap_or(name.to_owned());
+        let source = start_in(&cluster, name, &program, "--repl-diskless-sync-delay 0");
         let mut redis = Resp::over(source.connect());
         succeed(&mut redis, "SET a 1");
         let check = |status, parts: &[&str]| {
