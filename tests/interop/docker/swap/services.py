@@ -95,7 +95,7 @@ def go_back_and_forth(project: Project) -> None:
     project.up(RAFTKV, *both)
     for service in both:
         check(f"{service}: raftkv has the write of Redis", project.shell(service, "redis-cli incr new"), "3")
-        kept = project.shell(service, "ls -d /data/raftkv.*")
+        kept = project.shell(service, "echo /data/raftkv.*")
         check(f"{service}: its earlier data are kept", kept, "/data/raftkv.replaced-1")
 
 
